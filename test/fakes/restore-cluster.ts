@@ -81,8 +81,9 @@ export class RestoreCluster extends UndoCluster {
     };
   }
 
-  /** Runs `docker openebs backup restore` with these words. */
-  async restore(words: string): Promise<Output> {
+  /** Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the user types that. */
+  async restore(words: string, answer?: string): Promise<Output> {
+    const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
     const parsed = parseCommandLine(['backup', 'restore', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
     // The casts: each path has its own type of message.
@@ -96,7 +97,7 @@ export class RestoreCluster extends UndoCluster {
     const run = await parsed.command.load();
     return run(
       parsed.call,
-      stub<CommandContext>({ admin, engine, printError: (text) => this.printed.push(text) }),
+      stub<CommandContext>({ admin, engine, input, printError: (text) => this.printed.push(text) }),
     );
   }
 

@@ -29,6 +29,7 @@ export const restoreCommand: Command = withOptions({
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
     files: optional(oneOf(['keep', 'replace']), 'Keep or replace Compose files that differ from the backup'),
     filesIn: optional(text('DIRECTORY'), 'Write the files of each project to DIRECTORY/PROJECT'),
+    yes: flag('Do not ask before writing the files of projects where the backup says', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
   load: async () => (await import('../restore/restore.js')).restoreBackups,

@@ -3,15 +3,15 @@
  *
  * INVARIANTS
  * - It writes only below the directory of the project, through no link in it, into no hidden subdirectory, and nothing that a login runs.
- * - The backup chooses that directory only if it is no place of the system, and if it is missing, empty, or has the project already.
+ * - The user has named that directory, or has agreed to it (consent.ts).
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
 import { lstat, readdir, readFile, rename, rmdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { RestoredProject } from '../../admin/messages.js';
-import { type FileRights, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
-import { few, quote } from '../../lib/text.js';
+import { few, forShell, plain, quote } from '../../lib/text.js';
 import { exitCodes, Failure } from '../command.js';
 import { DEFAULT_FILES, OVERRIDE_FILES } from '../projects/configuration.js';
 import { openDirectory, pathIn, wouldBeRealPath } from '../projects/project-files.js';
@@ -25,7 +25,7 @@ export interface FileChoices {
 }
 
 /** A file that is missing, or that will be replaced. */
-interface PlannedFile {
+export interface PlannedFile {
   /** Absolute, and without links. */
   readonly target: string;
   readonly content: Buffer;
@@ -36,16 +36,16 @@ interface PlannedFile {
 
 /** What `writeProjectFiles` will do. */
 export interface FilesPlan {
+  /** Absolute, and without links. */
+  readonly directory: string;
   readonly files: readonly PlannedFile[];
   readonly notes: readonly string[];
   /** The shell command that starts the project. */
   readonly start: string;
 }
 
-/** The system runs or trusts what it finds in these directories. */
+/** The system runs or trusts what it finds here. No such list is complete: it only limits the harm of a careless `--yes`. */
 const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|run|spool))(\/|$)/;
-/** Shells and daemons search such directories for programs, for example ~/bin and /opt/containerd/bin. */
-const PROGRAMS = /^\/(snap|nix)(\/|$)|\/(s?bin|lib)(\/|$)/;
 /** A project may be in a home directory itself. A login runs its hidden files, such as `.profile`, and finds programs in its `bin`. */
 const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;
 /** Gets the files that were outside of the project's directory. */
@@ -53,46 +53,115 @@ const ELSEWHERE = 'restored-from-elsewhere';
 
 /**
  * Decides where the files of a project go. It changes nothing.
- * @throws Failure if the directory is not safe, or if a file differs and the user has not said what to do
+ * @throws Failure if a file cannot or may not be written, or if one differs and the user has not said what to do
  */
 export async function planProjectFiles(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
-  const directory = await chooseDirectory(project, choices.filesIn);
-  const files: PlannedFile[] = [];
+  rejectInvisibleCharacters(project);
+  try {
+    return await makePlan(project, choices);
+  } catch (cause) {
+    if (cause instanceof Failure) throw cause;
+    throw refusal(project, `cannot be checked: ${(cause as Error).message}`);
+  }
+}
+
+async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
+  // The backup chooses the name of the project, so a link with that name is not the user's choice.
+  const named = choices.filesIn === undefined ? null : await wouldBeRealPath(path.resolve(choices.filesIn));
+  const directory =
+    named === null
+      ? await wouldBeRealPath(path.resolve('/', project.source.directory))
+      : path.join(named, project.name);
+  const found: PlannedFile[] = [];
   const notes: string[] = [];
   for (const { path: former, copy } of project.files) {
     if (copy === null) continue;
-    const target = path.join(directory, placeOf(project, former));
+    const target = path.join(directory, placeOf(project, directory, former));
     const content = Buffer.from(copy.base64, 'base64');
     const state = await compare(target, content);
-    files.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
-    if (!isInside(project, former) && (await compare(former, content)) !== 'same')
+    found.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
+    if (!isInside(project, directory, former))
       notes.push(
         `${quote(former, 200)} is outside of the project's directory, or in a place that other programs trust: if you trust the path, copy the file there from ${target}`,
       );
   }
-  const different = files.filter(({ state }) => state === 'different').map(({ target }) => target);
-  if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   const isKept = choices.files === 'keep';
+  const files = found.filter(({ state }) => state === 'missing' || (state === 'different' && !isKept));
+  for (const { target } of files)
+    await rejectUnsafeTarget(project, target, { named: named ?? '/', directory });
+  const different = found.filter(({ state }) => state === 'different').map(({ target }) => target);
+  if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   if (isKept) notes.push(...different.map((file) => `kept ${file}, which differs from the backup`));
-  return {
-    files: files.filter(({ state }) => state === 'missing' || (state === 'different' && !isKept)),
-    notes,
-    start: startCommand(project, directory),
-  };
+  return { directory, files, notes, start: startCommand(project, directory) };
 }
 
-/** Carries out the plan, and returns one line for each file. */
-export async function writeProjectFiles({ files }: FilesPlan): Promise<string[]> {
-  const lines: string[] = [];
+/** With a line break, a path could add lines to the question, or print a command of its own. */
+function rejectInvisibleCharacters({ files, name, source }: RestoredProject): void {
+  const paths = [source.directory, ...source.files, ...source.envFiles, ...files.map((file) => file.path)];
+  const odd = paths.find((file) => plain(file) !== file);
+  if (odd === undefined) return;
+  throw new Failure(
+    exitCodes.failed,
+    `the backup of project ${name} has the path ${quote(odd, 200)}, with an invisible character: ` +
+      'choose an earlier backup with --at, or restore its volumes by their names',
+  );
+}
+
+/** Where the files of a project go. */
+interface Place {
+  readonly directory: string;
+  /** The start of that path which the user has typed, or `/`. It may be any place. */
+  readonly named: string;
+}
+
+async function rejectUnsafeTarget(
+  project: RestoredProject,
+  target: string,
+  { directory, named }: Place,
+): Promise<void> {
+  const parent = path.dirname(target);
+  if ((SYSTEM.test(target) && !SYSTEM.test(named)) || isHidden(path.relative(named, directory)))
+    throw refusal(
+      project,
+      `include ${target}, but a backup may not write to a directory of the system, or to a hidden one`,
+    );
+  if ((await wouldBeRealPath(parent)) !== parent)
+    throw refusal(project, `include ${target}, but a restore writes through no symbolic link`);
+  if ((await unlessMissing(lstat(target)))?.isDirectory() && !(await isEmptyDirectory(target)))
+    throw refusal(project, `include ${target}, which is now a directory with other files`);
+}
+
+function refusal({ name }: RestoredProject, why: string): Failure {
+  return new Failure(
+    exitCodes.failed,
+    `the files of project ${name} ${why}. Choose another place: "--files-in /srv" writes them to /srv/${name}`,
+  );
+}
+
+/**
+ * Carries out the plan.
+ * @param report gets one line for each file, as soon as that is written
+ * @throws Failure, after it has removed the directories that it has created for the file that has failed
+ */
+export async function writeProjectFiles({ files }: FilesPlan, report: (line: string) => void): Promise<void> {
   for (const file of files) {
-    const line = await write(file).catch((cause: unknown) => {
+    const missing = await missingParents(file.target);
+    try {
+      report(await write(file));
+    } catch (cause) {
+      // Only an empty directory can be removed in this way.
+      for (const directory of missing) await rmdir(directory).catch(() => undefined);
       throw new Failure(exitCodes.failed, `cannot write ${file.target}: ${(cause as Error).message}`, {
         cause,
       });
-    });
-    lines.push(line);
+    }
   }
-  return lines;
+}
+
+/** Returns the directories above a path that do not exist, the deepest first. */
+async function missingParents(file: string): Promise<string[]> {
+  const parent = path.dirname(file);
+  return (await exists(parent)) ? [] : [parent, ...(await missingParents(parent))];
 }
 
 async function write({ target, content, rights, directoryRights, state }: PlannedFile): Promise<string> {
@@ -110,29 +179,6 @@ async function write({ target, content, rights, directoryRights, state }: Planne
   return isTaken ? `replaced ${target}; the former file is kept beside it as ${kept}` : `wrote ${target}`;
 }
 
-async function chooseDirectory(project: RestoredProject, to: string | undefined): Promise<string> {
-  if (to !== undefined) return wouldBeRealPath(path.resolve(to, project.name));
-  const former = path.resolve('/', project.source.directory);
-  const directory = await wouldBeRealPath(former);
-  const refuse = (why: string) =>
-    new Failure(
-      exitCodes.failed,
-      `the files of project ${project.name} were in ${quote(former, 200)}, ${why}. ` +
-        `Choose the place yourself: "--files-in /srv" writes them to /srv/${project.name}`,
-    );
-  if ([former, directory].some((one) => SYSTEM.test(one) || PROGRAMS.test(one) || isHidden(one)))
-    throw refuse('but a backup may not write to a directory of the system, or to a hidden one');
-  const found = (await unlessMissing(readdir(directory))) ?? [];
-  // Without a copy to compare, the name of any file would open the directory of another project.
-  const own = project.files
-    .filter(({ copy, path: file }) => copy !== null && project.source.files.includes(file))
-    .map((file) => file.path)
-    .filter((file) => /\.(ya?ml|json)$/.test(file));
-  if (found.length > 0 && !own.some((file) => found.includes(placeOf(project, file))))
-    throw refuse('which now has other files, and no Compose file of the project');
-  return directory;
-}
-
 function isHidden(file: string): boolean {
   return file.split('/').some((name) => name.startsWith('.'));
 }
@@ -142,15 +188,15 @@ function relativePath({ source }: RestoredProject, file: string): string {
 }
 
 /** A hidden directory such as `.ssh` or `.git` makes other programs trust or run its files. `..` is hidden, too. */
-function isInside(project: RestoredProject, file: string): boolean {
-  if (LOGIN.test(path.resolve('/', file))) return false;
+function isInside(project: RestoredProject, directory: string, file: string): boolean {
+  if (LOGIN.test(path.join(directory, relativePath(project, file)))) return false;
   const names = relativePath(project, file).split('/');
   return !isHidden(names.slice(0, -1).join('/')) && !['', '..'].includes(names.at(-1) ?? '');
 }
 
 /** Returns the path of a file relative to the new directory of its project. */
-function placeOf(project: RestoredProject, file: string): string {
-  return isInside(project, file)
+function placeOf(project: RestoredProject, directory: string, file: string): string {
+  return isInside(project, directory, file)
     ? relativePath(project, file)
     : path.join(ELSEWHERE, path.resolve('/', file));
 }
@@ -158,8 +204,9 @@ function placeOf(project: RestoredProject, file: string): string {
 async function compare(target: string, content: Buffer): Promise<PlannedFile['state']> {
   if ((await unlessMissing(lstat(target))) === null || (await isEmptyDirectory(target))) return 'missing';
   const found = await unlessMissing(stat(target));
-  const isSame = found?.isFile() && found.size === content.length && content.equals(await readFile(target));
-  return isSame ? 'same' : 'different';
+  if (!found?.isFile() || found.size !== content.length) return 'different';
+  // The files in /proc have the size 0, and a read of some never ends.
+  return found.size === 0 || content.equals(await readFile(target)) ? 'same' : 'different';
 }
 
 async function isEmptyDirectory(file: string): Promise<boolean> {
@@ -181,8 +228,8 @@ function differenceError({ name }: RestoredProject, files: readonly string[]): F
 
 /** Names only what Compose would not find by itself. */
 function startCommand(project: RestoredProject, directory: string): string {
-  const files = project.source.files.map((file) => placeOf(project, file));
-  const envFiles = project.source.envFiles.map((file) => placeOf(project, file));
+  const files = project.source.files.map((file) => placeOf(project, directory, file));
+  const envFiles = project.source.envFiles.map((file) => placeOf(project, directory, file));
   const areDefault = files.every((file) => [...DEFAULT_FILES, ...OVERRIDE_FILES].includes(file));
   const words = [
     ...(path.basename(directory) === project.name ? [] : ['--project-name', project.name]),
@@ -191,9 +238,4 @@ function startCommand(project: RestoredProject, directory: string): string {
     ...(envFiles.join() === '.env' ? [] : envFiles.flatMap((file) => ['--env-file', file])),
   ];
   return ['cd', forShell(directory), '&& docker compose', ...words.map(forShell), 'up -d'].join(' ');
-}
-
-/** Users paste the command into a root shell. */
-function forShell(word: string): string {
-  return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }

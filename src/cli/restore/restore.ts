@@ -14,6 +14,7 @@ import { type CommandContext, exitCodes, type Output, type Run } from '../comman
 import { followOperation } from '../operations.js';
 import { count, size, span, table } from '../output/table.js';
 import { type FileChoices, type FilesPlan, planProjectFiles, writeProjectFiles } from './compose-files.js';
+import { confirmFiles } from './consent.js';
 import { prepareDirectory } from './directory.js';
 import { type RestoreOptions, wishOf } from './wish.js';
 
@@ -37,6 +38,11 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const projects = await restore.planProjects(call.options, call.options.all);
   if (call.options.dryRun) return restore.preview(projects);
   if (plan.restores.length > 0) context.printError(tableOf(plan));
+  await confirmFiles(
+    context,
+    projects.map(({ files }) => files),
+    call.options,
+  );
   return restore.carryOut(projects);
 };
 
@@ -129,7 +135,9 @@ class Restore {
 
   async #write({ backup, files }: PlannedProject): Promise<boolean> {
     try {
-      for (const line of await writeProjectFiles(files)) this.#context.printError(`${line}\n`);
+      await writeProjectFiles(files, (line) => {
+        this.#context.printError(`${line}\n`);
+      });
       return true;
     } catch (reason) {
       this.#noteFailure(`the files of project ${backup.name} are not restored`, reason);
@@ -154,7 +162,7 @@ class Restore {
       this.#notes.push(
         `the backup of project ${name} has no Compose file: deploy the project from your own copy`,
       );
-    else if (this.#problems.length === 0) this.#notes.push(plain(`to start project ${name}: ${files.start}`));
+    else if (this.#problems.length === 0) this.#notes.push(`to start project ${name}: ${files.start}`);
   }
 
   /** Each volume has its own operation, so one can fail after another has changed. */
@@ -188,7 +196,8 @@ class Restore {
     return {
       document: { ...document, problems },
       text,
-      notes: [...new Set(this.#notes), ...problems],
+      // Notes quote the backup, which must not add lines of its own.
+      notes: [...new Set(this.#notes.map(plain)), ...problems],
       exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
     };
   }

@@ -4,9 +4,10 @@ import type { RestoreWish } from '../../admin/messages.js';
 import { longFormOf } from '../command-line/declaration.js';
 import { type Call, exitCodes, Failure } from '../command.js';
 import type { FileChoices } from './compose-files.js';
+import type { ConsentOptions } from './consent.js';
 
 /** The options of `backup restore`. */
-export interface RestoreOptions extends FileChoices {
+export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
   readonly all: boolean;
   readonly repo: string | undefined;

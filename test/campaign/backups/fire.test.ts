@@ -98,7 +98,8 @@ it(
     await run(host, 'cat > secret-key', secret);
     const page = blockOf('restore', 'restore --all')
       .replace('s3:https://s3.example.com/bucket', s3.url)
-      .replace('ACCESS_KEY_ID', user);
+      .replace('ACCESS_KEY_ID', user)
+      .replace('--all', '--all --yes');
     const printed = await run(host, page);
     expect(printed).toContain('to start project shop: cd /srv/shop && docker compose up -d');
     // Compose takes the volumes for its own.
@@ -115,7 +116,10 @@ it(
     expect(JSON.parse(options)).toEqual(composeFile.volumes.uploads.driver_opts);
 
     await inside(host, DB, 'rm /uploads/first');
-    await run(host, `cd /srv/shop; echo SHOP_NAME=other > .env\n${blockOf('restore', 'restore --project')}`);
+    await run(
+      host,
+      `cd /srv/shop; echo SHOP_NAME=other > .env\n${blockOf('restore', 'restore --project').replace('--project', '--yes --project')}`,
+    );
     expect(await inside(host, DB, 'echo $SHOP; cat /uploads/first')).toBe('corner\npicture');
 
     const login = `AWS_ACCESS_KEY_ID=${user} AWS_SECRET_ACCESS_KEY='${secret}' RESTIC_PASSWORD_FILE=/run/password`;

@@ -150,7 +150,7 @@ test.for(['1', '2.40.1'])('Compose %s takes a restored project as it is', async 
     `${project}_imported-original`,
   );
 
-  await openebsOk(host, `backup restore --project ${project}`);
+  await openebsOk(host, `backup restore --project ${project} --yes`);
   expect(await shop.run(`${compose} up -d`)).not.toMatch(/recreat|match|already exists|not created by/i);
   expect(await shop.run(`${compose} exec -T app cat ${files}`)).toBe('kept\nkept\nkept');
   await shop.run(`${compose} down -v`);

@@ -1,11 +1,24 @@
 /** Two hosts of a cluster and their repositories. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { addRepository, makeDirectoryPlace, startSftpServer } from '../../support/backup-servers.js';
-import { backUp, expectNoBackupRemains } from '../../support/backups.js';
+import { keys } from '../../../src/state/keys.js';
+import { newOperationRecord } from '../../../src/state/operation-record.js';
+import { records } from '../../../src/state/records.js';
+import {
+  addRepository,
+  makeDirectoryPlace,
+  startRestServer,
+  startSftpServer,
+} from '../../support/backup-servers.js';
+import {
+  addLocalRepository,
+  backUp,
+  expectNoBackupRemains,
+  lastOperationEnded,
+} from '../../support/backups.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, runOn } from '../../support/product.js';
+import { createVolume, recordsOf, runOn } from '../../support/product.js';
 
 let cluster: Cluster;
 let web1: LabHost;
@@ -37,8 +50,98 @@ test('a host without the directory of a repository can list it, and fails to bac
   await backUp(web1, 'of-web1 --repo disk');
   expect(await openebsOk(web2, "backup ls --repo disk --format '{{.Name}}'")).toBe('of-web1\n');
   await makeDirectoryPlace(web2);
+  const remedy = `backup repo update disk --url ${place.url}`;
   const { code, stderr } = await openebs(web1, 'backup create of-web2 --repo disk --yes');
-  expect([code, stderr]).toEqual([1, expect.stringMatching(/for host web2.*mount the same directory/)]);
+  expect([code, stderr]).toEqual([1, expect.stringMatching(`root on host web2 has not allowed.*${remedy}`)]);
+  expect((await openebs(web2, remedy)).stderr).toMatch(/for host web2.*mount the same directory/);
   expect(await web2.shellOk(`ls -A ${place.url}`)).toBe('');
   await expectNoBackupRemains(web2);
+});
+
+test('a host backs up to a directory once its root has allowed it', async () => {
+  const place = await makeDirectoryPlace(web1, '/var/lib/shared');
+  await addRepository(web1, 'nas', place);
+  // Stands in for NFS.
+  await web2.shellOk('base64 -d | tar -C / -x', {
+    input: await web1.shellOk('tar -C / -c var/lib/shared | base64'),
+  });
+  expect((await openebs(web1, 'backup create of-web2 --repo nas --yes')).stderr).toContain('has not allowed');
+  await openebsOk(web2, `backup repo update nas --url ${place.url}`);
+  await backUp(web1, 'of-web2 --repo nas');
+});
+
+test('a record in etcd makes no host write into a directory, or read one', async () => {
+  await addRepository(web1, 'own', await startRestServer(web2));
+  await backUp(web1, 'of-web1 --repo own');
+  await openebsOk(web1, 'backup restore of-web1 --repo own --to /var/lib/restored');
+  const extraction = (await recordsOf(web1, keys.operations))
+    .map(({ key, value }) => records.operation.decode(key, JSON.stringify(value)))
+    .find(({ kind }) => kind === 'extraction')!;
+  const wishes = {
+    extraction: { ...(extraction.parameters as object), directory: '/etc/cron.d' },
+    import: {
+      sources: [{ name: 'loot', directory: '/etc/cron.d' }],
+      options: {},
+      copiedPaths: {},
+      recreate: false,
+    },
+  };
+  const nodes = (await recordsOf(web1, keys.nodes)).map(({ key, value }) =>
+    records.node.decode(key, JSON.stringify(value)),
+  );
+  for (const host of cluster.hosts) {
+    // Lab hosts share /etc with the machine.
+    await host.shellOk('mount -t tmpfs cron /etc/cron.d');
+    const node = nodes.find(({ hostname }) => hostname === host.name)!.id;
+    for (const [kind, parameters] of Object.entries(wishes)) {
+      const forged = newOperationRecord({ kind, subject: 'forged', volumes: [], node, parameters });
+      const entry = { key: btoa(keys.operation(forged.id)), value: btoa(records.operation.encode(forged)) };
+      await web1.shellOk(`curl -sS --fail -d @- http://${web2.address}:2379/v3/kv/put`, {
+        input: JSON.stringify(entry),
+      });
+      const ended = await lastOperationEnded(host);
+      expect(ended).toMatchObject({ id: forged.id, state: 'failed' });
+      expect(ended.error).toContain('no command on that host has asked for it');
+    }
+    expect(await host.shellOk('ls -A /etc/cron.d')).toBe('');
+    expect(await host.ok('volume', 'ls', '-q')).not.toContain('loot');
+  }
+});
+
+test('a forged backup writes nothing unasked, and nothing into /etc', async () => {
+  await web1.shellOk('mount -t tmpfs cron /etc/cron.d; mount -t tmpfs srv /srv');
+  const repository = await addLocalRepository(web1, '/var/lib/forged');
+  const forge = (name: string, directory: string, path: string) => {
+    const rights = { mode: 0o755, uid: 0, gid: 0 };
+    const files = [{ path, realPath: path, copy: { ...rights, base64: btoa('forged'), directory: rights } }];
+    const source = { directory, files: [path], envFiles: [] };
+    const configuration = { source, files, services: null, volumes: [] };
+    const description = { schema: 1, name, host: 'web1', configuration, images: [], volumes: [] };
+    return repository.run(`mkdir -p /run/forge/openebs; cd /run/forge
+      echo '${JSON.stringify(description)}' > openebs/project.json
+      restic backup --host project-${name} --tag openebs,type=project,lineage=x,run=${name},kind=manual,project=${name} openebs`);
+  };
+  await forge('aaa', '/srv/a.yaml', `/srv/a.yaml/${'x'.repeat(300)}`);
+  await forge('bbb', '/', '/etc/cron.d/forged');
+  await forge('shop', '/srv/shop', '/srv/shop/compose.yaml');
+  const written = () => web1.shellOk('find /etc/cron.d /srv -mindepth 1');
+
+  const unasked = await openebs(web1, 'backup restore --all --repo main');
+  expect([unasked.code, unasked.stderr]).toEqual([
+    2,
+    expect.stringMatching(/^\/srv\/shop\/compose.yaml +create[^]*add --yes/m),
+  ]);
+  expect(await written()).toBe('');
+
+  const inTerminal = "script -qec 'docker openebs backup restore --project shop --repo main' /dev/null";
+  expect(await web1.shellOk(`echo y | ${inTerminal}`)).toMatch(
+    /Write them\?[^]*wrote \/srv\/shop\/compose.yaml/,
+  );
+
+  const { code, stderr } = await openebs(web1, 'backup restore --all --repo main --yes');
+  expect([code, stderr]).toEqual([
+    1,
+    expect.stringContaining('/etc/cron.d/forged, but a backup may not write'),
+  ]);
+  expect((await written()).trim().split('\n')).toEqual(['/srv/shop', '/srv/shop/compose.yaml']);
 });

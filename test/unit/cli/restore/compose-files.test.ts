@@ -32,7 +32,9 @@ function shop(names: readonly string[], directory = at('shop'), mode = 0o640): R
 
 async function restore(project: RestoredProject, choices: Partial<FileChoices> = {}): Promise<string[]> {
   const plan = await planProjectFiles(project, { filesIn: undefined, files: undefined, ...choices });
-  return [...(await writeProjectFiles(plan)), ...plan.notes, plan.start];
+  const lines: string[] = [];
+  await writeProjectFiles(plan, (line) => lines.push(line));
+  return [...lines, ...plan.notes, plan.start];
 }
 
 function write(name: string, text: string): void {
@@ -64,7 +66,7 @@ it('changes nothing if a file differs, unless the user says what to do', async (
 it('does not replace a file that appears after the plan', async () => {
   const plan = await planProjectFiles(shop(['compose.yaml']), { filesIn: undefined, files: undefined });
   write('shop/compose.yaml', 'newer');
-  await expect(writeProjectFiles(plan)).rejects.toThrow('somebody has created it meanwhile');
+  await expect(writeProjectFiles(plan, () => undefined)).rejects.toThrow('somebody has created it meanwhile');
   expect(read('shop/compose.yaml')).toBe('newer');
 });
 
@@ -75,7 +77,9 @@ it('writes through no link', async () => {
   fs.symlinkSync('../victim', at('shop/conf'));
   await restore(shop(['compose.yaml', '.env']), { files: 'replace' });
   for (const name of ['conf/file', 'conf/new', 'conf/deeper/new'])
-    await expect(restore(shop(['compose.yaml', name]), { files: 'replace' })).rejects.toThrow('cannot write');
+    await expect(restore(shop(['compose.yaml', name]), { files: 'replace' })).rejects.toThrow(
+      'through no symbolic link',
+    );
   expect([fs.readdirSync(at('victim')), read('victim/file')]).toEqual([['file'], 'mine']);
 });
 
@@ -87,29 +91,60 @@ it('keeps files from outside of the directory, and from hidden directories, in a
   expect(lines.filter((line) => line.includes('copy the file there'))).toHaveLength(3);
 });
 
-it('lets no backup choose a directory of the system, a hidden one, or one with other files', async () => {
-  write('home/notes', '');
-  fs.symlinkSync('/etc', at('link'));
-  const plan = (directory: string, name = 'compose.yaml') =>
-    planProjectFiles(shop([name], directory), { filesIn: undefined, files: 'replace' });
-  const ofPrograms = ['/root/bin', '/opt/containerd/bin', '/snap'];
-  for (const directory of [
-    '/etc/new.d',
-    '/srv/../usr/lib/new',
-    'etc/new',
-    at('link/new'),
-    at('.ssh'),
-    ...ofPrograms,
-  ])
-    await expect(plan(directory)).rejects.toThrow('a backup may not write');
-  for (const directory of ['/', at('home')]) await expect(plan(directory)).rejects.toThrow('has other files');
-  await expect(plan(at('home'), 'notes')).rejects.toThrow('has other files');
+it('writes through no link that appears after the plan', async () => {
+  const plan = await planProjectFiles(shop(['compose.yaml']), { filesIn: undefined, files: undefined });
+  write('victim/file', 'mine');
+  fs.symlinkSync('victim', at('shop'));
+  await expect(writeProjectFiles(plan, () => undefined)).rejects.toThrow('cannot write');
+  expect(fs.readdirSync(at('victim'))).toEqual(['file']);
 });
 
-it('adds no file to another project whose Compose file the backup only names', async () => {
-  write('shop/compose.yaml', 'of another project');
-  const { source } = shop(['compose.yaml']);
-  await expect(restore({ ...shop(['compose.override.yaml']), source })).rejects.toThrow('has other files');
+it('lets no backup choose a file of the system, or a hidden directory', async () => {
+  fs.symlinkSync('/etc', at('link'));
+  const plan = (project: RestoredProject, filesIn?: string) =>
+    planProjectFiles(project, { filesIn, files: 'replace' });
+  for (const directory of ['/etc/new.d', '/srv/../usr/lib/new', 'etc/new', at('link/new'), at('.ssh')])
+    await expect(plan(shop(['compose.yaml'], directory))).rejects.toThrow('a backup may not write');
+  for (const [directory, file] of [
+    ['/', '/etc/cron.d/forged'],
+    ['/var', '/var/spool/cron/forged'],
+  ] as const)
+    await expect(plan(shop(['a.yaml', file], directory))).rejects.toThrow(
+      `include ${file}, but a backup may not write`,
+    );
+  await expect(plan({ ...shop(['cron/forged']), name: 'spool' }, '/var')).rejects.toThrow(
+    'a backup may not write',
+  );
+  await expect(plan({ ...shop(['forged']), name: 'link' }, root)).rejects.toThrow('through no symbolic link');
+  expect((await plan(shop(['compose.yaml']), '/etc/compose')).directory).toBe('/etc/compose/shop');
+});
+
+it('names the directory to which a link leads, and keeps the files of a login out of it', async () => {
+  write('home/ann/notes', '');
+  fs.symlinkSync('home/ann', at('shop'));
+  const plan = await planProjectFiles(shop(['.bash_aliases']), { filesIn: undefined, files: undefined });
+  expect(plan.directory).toBe(at('home/ann'));
+  expect(plan.files.map(({ target }) => target)).toEqual([
+    at(`home/ann/restored-from-elsewhere${at('shop/.bash_aliases')}`),
+  ]);
+});
+
+it('does not replace a directory that has files', async () => {
+  write('shop/uploads/picture', 'mine');
+  await expect(restore(shop(['uploads']), { files: 'replace' })).rejects.toThrow(
+    'a directory with other files',
+  );
+});
+
+it('leaves no directory behind for a file that it cannot write', async () => {
+  const project = shop([`deep/${'x'.repeat(300)}`], at('new/a.yaml'));
+  await expect(restore(project)).rejects.toThrow('cannot write');
+  expect(everything()).toEqual([]);
+});
+
+it.each(['a\nto start project shop: evil', 'a\u202eb', 'a\0b'])('rejects the path %j', async (name) => {
+  await expect(restore(shop([name]))).rejects.toThrow('invisible character');
+  await expect(restore(shop(['compose.yaml'], at(name)))).rejects.toThrow('invisible character');
 });
 
 it('gives a home directory nothing that a login runs', async () => {
