@@ -13,6 +13,8 @@ interface StoredRecord {
 
 /** Encodes and decodes the records of one kind. */
 export interface Codec<T> {
+  /** Describes the fields. */
+  readonly shape: z.ZodType;
   encode(record: T): string;
   /** @throws AppError `internal` for a damaged value, `conflict` for one written by a newer version. */
   decode(key: string, value: string): T;
@@ -62,6 +64,7 @@ export function codec<Fields extends z.ZodRawShape>(
     }
   };
   return {
+    shape,
     encode: (record) => JSON.stringify({ ...record, nonce: randomUUID() }),
     decode,
     decodeOrNull,

@@ -156,7 +156,7 @@ test('a restore takes no stale backup if another repository has a newer one', as
   await runOn(host, 'mail_db', 'echo newer > /data/file');
   await openebsOk(host, 'backup create mail_db --repo second --yes');
   await host.ok('volume', 'rm', 'mail_db');
-  for (const words of ['mail_db', '--project mail', '--all --files-in /srv'])
+  for (const words of ['mail_db', '--project mail', '--all --files-in /var/lib/restored'])
     await expectFailure(`backup restore ${words}`, '--repo second');
   await openebsOk(host, 'backup restore mail_db --repo second');
   expect(await runOn(host, 'mail_db', 'cat /data/file')).toBe('newer');

@@ -17,6 +17,7 @@ async function startRestic(): Promise<ResticUnderTest> {
   });
   const { restic, setup } = buildRestic(ctx, {
     jobs: createImageJobs(folder),
+    directories: { rejectUnlessAllowed: () => Promise.resolve() },
     paths: { cache: join(folder, 'cache'), view: (path) => path },
     link: stub<ResticDeps['link']>({ serveRequest: () => undefined }),
     hostName: () => 'one',
