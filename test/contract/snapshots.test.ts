@@ -1,12 +1,14 @@
-/** The snapshots, transfers and freezes on each file system, and those of the fakes, pass the same suites. */
+/** The snapshots, transfers, freezes and growths on each file system, and those of the fakes, pass the same suites. */
 import { spawnSync } from 'node:child_process';
 import { beforeAll } from 'vitest';
 import { createFreezer } from '../../src/dataplane/file-systems/freezer.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { createFakeFreezer } from '../fakes/freezer.js';
+import { storeMounter } from '../fakes/mounter.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { startFiles } from './file-pools.js';
 import { describeFreezer, type FreezerUnderTest } from './freezer-contract.js';
+import { describeMounter } from './mounter-contract.js';
 import { describeSnapshots, type SnapshotsUnderTest } from './snapshots-contract.js';
 import { describeTransfers } from './transfers-contract.js';
 
@@ -90,3 +92,6 @@ function startFakeFreezer(): FreezerUnderTest {
 
 for (const fs of ['ext4', 'xfs']) describeFreezer(`on ${fs}`, ctx, () => startFreezer(fs));
 describeFreezer('in memory', ctx, startFakeFreezer);
+
+describeMounter('of the image', ctx, host.mounter, host.directoryOf('ext4'));
+describeMounter('with truncate', ctx, storeMounter, host.directoryOf('ext4'));

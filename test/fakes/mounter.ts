@@ -1,4 +1,5 @@
-/** Stands in for the program openebs-mounter in tests of the file store. test/quick runs the real one. */
+/** Stands in for the program openebs-mounter in tests of the file store. It passes contract/mounter-contract.ts. */
+import { access } from 'node:fs/promises';
 import { mustRun } from '../../src/dataplane/command.js';
 import type { FileStoreOptions } from '../../src/dataplane/store/file/file-store.js';
 
@@ -11,9 +12,11 @@ export const storeMounter: FileStoreOptions['mounter'] = {
   measureFile: () => Promise.reject(new Error('snapshots need the real program: see support/keeper.ts')),
   lockFile: () => Promise.reject(new Error('rollbacks need the real program: see support/keeper.ts')),
   async growFile(ctx, file, sizeBytes) {
+    await access(file);
     await mustRun(ctx, 'truncate', ['--no-create', '--size', `>${String(sizeBytes)}`, file]);
   },
   async trimFile(ctx, file) {
+    await access(file);
     await mustRun(ctx, 'truncate', ['--no-create', '--size', '+0', file]);
   },
 };

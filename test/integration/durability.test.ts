@@ -3,7 +3,7 @@
  * call returns, because the records change next. Where the records rely on it, that also holds for a call that repeats an
  * interrupted one.
  */
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { appendFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -302,6 +302,15 @@ describe('the keeper', () => {
       'report',
     ]);
   });
+});
+
+it('the mounter syncs the new size of a file', async () => {
+  const file = join(host.directoryOf('ext4'), 'file');
+  onTestFinished(() => rm(file));
+  await writeFileAtomic(file, 'rows');
+  await host.mounter.growFile(ctx, file, MIB);
+  host.addCopyOf('ext4', 'after-power-failure');
+  expect(statSync(join(host.directoryOf('after-power-failure'), 'file')).size).toBe(MIB);
 });
 
 it('writeFileAtomic and removeDurably reach the disk in order', async () => {

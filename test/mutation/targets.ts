@@ -40,6 +40,7 @@ export const TARGETS: readonly Target[] = [
   {
     sources: [
       'dataplane/store/file/{generation,identity,move-marks,snapshot-files,trash}.ts',
+      'dataplane/store/file/{clone,file-snapshots,file-transfers,incoming-files,rollback}.ts',
       'lib/files.ts',
     ],
     tests: [
@@ -49,6 +50,7 @@ export const TARGETS: readonly Target[] = [
       'contract/snapshots.test.ts',
       'integration/durability',
       'integration/snapshot-files',
+      'integration/transfer-files',
     ],
   },
 ];

@@ -79,6 +79,7 @@ it.each<[string, Writes]>([
 });
 
 it('takes nothing while its own heartbeat is missing', async () => {
+  await host.write(volumeIs({ replicas: readyVolumeWith({ node: 'three' }).replicas }));
   host.unavailableMs.set('one', 1);
   expect(await takes()).toBe(false);
 });

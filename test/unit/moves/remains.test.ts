@@ -22,7 +22,7 @@ const noVolume: Writes = { [keys.volume('db')]: null };
 let host: BareHost;
 let remains: MoveRemains;
 /** Awaited when this host asks another one to settle. */
-let whenAsked: (node: string) => Promise<unknown>;
+let whenAsked: (node: string, request: unknown) => Promise<unknown>;
 let isBeingTakenDown: boolean;
 
 beforeEach(async () => {
@@ -30,7 +30,7 @@ beforeEach(async () => {
   whenAsked = () => Promise.resolve();
   host = await BareHost.start({ isBeingTakenDown: () => isBeingTakenDown });
   const link = stub<Link>({
-    request: (_ctx, node, route) => whenAsked(node).then(() => route.output.parse(null)),
+    request: (_ctx, node, route, request) => whenAsked(node, request).then(() => route.output.parse(null)),
   });
   remains = new MoveRemains(stub<MoveDeps>({ ...host.deps, link }));
 });
@@ -114,13 +114,23 @@ describe('marked data', () => {
   });
 });
 
+it('keeps the record of the old replica until the successor is accepted, even without its data', async () => {
+  await host.write(volumeIs({ reservation, replicas: [arriving, former] }));
+  await settle();
+  expect((await host.volume())?.replicas).toHaveLength(2);
+});
+
 describe('a mark of which the records know nothing', () => {
   it('is removed after all other hosts have answered', async () => {
     mark();
-    const asked: string[] = [];
-    whenAsked = (node) => Promise.resolve(asked.push(node));
+    const asked = new Map<string, unknown>();
+    whenAsked = (node, request) => Promise.resolve(asked.set(node, request));
     expect(await settle()).toBe('in use');
-    expect(asked.toSorted()).toEqual(['three', 'two']);
+    // Without its pool, the successor cannot know whether it has accepted the volume.
+    expect(Object.fromEntries(asked)).toEqual({
+      two: { id: ID, name: 'db', pool: 'default' },
+      three: { id: ID, name: 'db' },
+    });
   });
 
   it('stays while any host does not answer', async () => {

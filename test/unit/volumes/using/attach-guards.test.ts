@@ -63,6 +63,17 @@ describe('a takeover', () => {
   });
 });
 
+it.each([
+  { isReleased: true, onlyFrom: undefined, epoch: 1 },
+  { isReleased: false, onlyFrom: undefined, epoch: 2 },
+  { isReleased: true, onlyFrom: '10.0.0.2', epoch: 2 },
+])('the last account is used again only if no other host can know it: %j', async (row) => {
+  const last = { ...attachmentOf('one'), onlyFrom: row.onlyFrom };
+  host.plane.targets.readAdmission = () => Promise.resolve(last);
+  await acquireDirectAttachment(ctx, host.deps, wantedOf(host.deps, 'db', 'direct')!, row.isReleased);
+  expect(await host.attachment()).toMatchObject({ node: 'one', epoch: row.epoch });
+});
+
 describe('an attachment without etcd', () => {
   let lastAdmitted: AttachmentRecord | null;
   let specHash: string;
