@@ -9,8 +9,10 @@ import { ManagedPools } from '../../src/dataplane/pools/managed-pools.js';
 import { PoolMounts } from '../../src/dataplane/pools/pool-mounts.js';
 import { hookFailPoints } from '../../src/lib/fail-points.js';
 import { createLog } from '../../src/log.js';
+import { PoolService, type PoolServiceDeps } from '../../src/volumes/pools/pool-service.js';
 import { provideKeeperPrograms } from '../support/keeper.js';
 import { run } from '../support/real-pools.js';
+import { stub } from '../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const sizeBytes = 512 * 2 ** 20;
@@ -26,7 +28,7 @@ afterAll(() => {
 });
 
 beforeEach(() => {
-  // The temporary directory may be in memory.
+  // The usual temporary directory may be in memory, which the plugin refuses.
   root = mkdtempSync('/var/tmp/pool-images-');
   const usual = createHostPaths('/', '/mnt');
   const moved = Object.entries(usual).map(([name, value]: [string, unknown]) => [
@@ -69,6 +71,12 @@ async function startPlugin(): Promise<{ mounts: PoolMounts; pools: ManagedPools 
   return { mounts, pools: new ManagedPools(mounts) };
 }
 
+/** Returns what `status` and `doctor` get. */
+function problemsOf(mounts: PoolMounts): Promise<string[]> {
+  const link = stub<PoolServiceDeps['link']>({ serveRequest: () => undefined });
+  return new PoolService(ctx, stub<PoolServiceDeps>({ paths, mounts, link })).problems();
+}
+
 const COPY = 'cp --sparse=always $IMAGES/fast.xfs $DISK/fast.xfs';
 
 it.each([
@@ -86,6 +94,7 @@ it.each([
   expect((await mounts.findMovedImage('fast'))?.message).toMatch(moved);
   expect(mounts.isAvailable('fast')).toBe(false);
   const restarted = await startPlugin();
+  expect(await problemsOf(restarted.mounts)).toEqual([expect.stringMatching(moved)]);
   await expect(restarted.pools.maintain(ctx)).rejects.toThrow(moved);
   await expect(restarted.pools.remove(ctx, 'fast', isUnused)).rejects.toThrow(moved);
 
@@ -95,6 +104,7 @@ it.each([
     /may lack the last writes|fast\.xfs is missing/,
   );
   expect(booted.mounts.deviceAt('fast')).toBeUndefined();
+  expect(await problemsOf(booted.mounts)).toEqual([expect.stringContaining('pool fast cannot be mounted')]);
 });
 
 it('accepts the same file under a new path at once, and a copy when its note is deleted', async () => {

@@ -416,3 +416,16 @@ it.each<FailPoint>([...steps.map((step): FailPoint => `after rollback: ${step}`)
     expect(replicas[0].generation).toBe(2);
   },
 );
+
+it('grows the older file system after an exchange that a crash has interrupted', async () => {
+  const cluster = await start();
+  await cluster.ended(
+    await cluster.on('one', (one) => beginResize(ctx, { ...one.deps, ...one }, 'db', '3G')),
+  );
+  Object.assign(cluster.world, { sharesBlocks: false, fullPool: true });
+  cluster.hosts.one.atPoint = (point) => point === 'before rollback record';
+  const operation = await begin(cluster);
+  await cluster.restart('one');
+  await cluster.ended(operation);
+  expect((await cluster.read('db'))?.replicas[0].fileSystemBytes).toBe(GIB);
+});

@@ -81,3 +81,17 @@ it('names the volumes that were purged before their time, for a week', () => {
     `note trash: host web2 purged 1 removed volume early, last at ${earlier}: logs (1 GiB). Cause: shop wrote`,
   ]);
 });
+
+it('names each problem of the pools of this host at once, and only once', () => {
+  const pools = { problems: ['pool a is in memory', 'pool b has lost its image'] };
+  const health = {
+    version: '0.1.0',
+    node: 'a',
+    cluster: 'c',
+    healthy: false,
+    problems: { pools: 'pool a is in memory' },
+  };
+  const expected = ['wrong pools: pool a is in memory', 'wrong pools: pool b has lost its image'];
+  expect(findings({ pools })).toEqual(expected);
+  expect(findings({ pools, health })).toEqual(expected);
+});
