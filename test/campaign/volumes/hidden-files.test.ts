@@ -280,8 +280,8 @@ test('a pool in memory gets no new volume, and its volumes can move to a disk', 
   const inMemory = 'pool memory is in memory (tmpfs)';
   await expect(createVolume(stores, 'new', { pool: 'memory' })).rejects.toThrow(inMemory);
   await expectReported(inMemory);
-  expect((await openebs(stores, 'pool create ram --size 512M --directory /run')).stderr).toContain(
-    '/run is in memory',
+  expect((await openebs(stores, 'pool create ram --size 512M --directory /dev/shm')).stderr).toContain(
+    '/dev/shm is in memory',
   );
   await openebsOk(stores, 'volume move db --pool default');
   expect(await runOn(stores, 'db', 'cat /data/file')).toBe('kept');
