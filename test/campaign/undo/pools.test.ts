@@ -16,6 +16,7 @@ import {
   inside,
   runOn,
   startIdle,
+  startProductHost,
   tryOn,
   untilUsable,
 } from '../../support/product.js';
@@ -334,4 +335,33 @@ test('a schedule that a pool with copies cannot run is refused, and runs after t
     everyMs: 2000,
   });
   expect(await refusalOf('volume move db --pool default --restart')).toContain('would take none');
+});
+
+test('a copy that has replaced an image while the plugin was stopped is refused after a reboot', async () => {
+  const image = `${STATE}/pool-images/fast.xfs`;
+  await ok('pool create fast --size 600M');
+  await createVolume(host, 'db', { pool: 'fast', size: '100M' });
+  await startIdle(host, 'app', 'db');
+  await disablePlugin(host);
+  await host.shellOk(`mv ${image} ${STATE}/former; cp ${STATE}/former ${image}; sync -f ${STATE}`);
+  await inside(host, 'app', 'echo late > /data/note; sync /data/note /data');
+  await host.reboot();
+  await host.ok('plugin', 'enable', 'openebs');
+  await untilUsable(host);
+  const refusal = 'is not the file that this host has mounted last';
+  expect((await tryOn(host, 'db', 'true')).stderr).toContain(refusal);
+  expect((await openebs(host, 'status')).stdout).toContain(refusal);
+  await host.shellOk(`mv ${STATE}/former ${image}`);
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('late');
+});
+
+test('a host whose state directory is in memory creates no volume', async () => {
+  const bootScript = `${withCli()}\nmkdir -p ${STATE}; mount -t tmpfs none ${STATE}`;
+  const nas = await startProductHost({ name: 'nas', bootScript });
+  onTestFinished(() => nas.close());
+  const inMemory = `${STATE} is in memory (tmpfs)`;
+  await expect(createVolume(nas, 'db')).rejects.toThrow(inMemory);
+  expect(await nas.ok('volume', 'ls', '-q')).toBe('');
+  for (const command of ['status', 'doctor'])
+    expect((await openebs(nas, command)).stdout).toContain(inMemory);
 });
