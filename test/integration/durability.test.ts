@@ -50,6 +50,7 @@ async function watchPool(pool: string): Promise<DiskModel> {
     return { ...copy, synced };
   });
   vi.spyOn(transferJobs, 'receiveFile').mockImplementation(async (caller, paths, request) => {
+    disk.requireSafeRemovals('receive');
     const bytes = await receiveFile(caller, paths, request);
     disk.noteSync(join(request.directory, 'disk.img'));
     disk.noteSync(request.directory);
@@ -129,6 +130,13 @@ const CHANGES: readonly Change[] = [
     interruptions: ['after rollback switch', 'after file rename'],
   },
   { title: 'a rollback with shared blocks', pool: 'xfs', before: createWithSnapshot, change: rollBack },
+  {
+    title: 'a rollback of data that its last user has not synced',
+    before: createWithSnapshot,
+    change: (replica) => appendFile(host.fileOf(replica), 'last words').then(() => rollBack(replica)),
+    // It must be safe before it becomes a snapshot.
+    harmless: /: content of v111111111\/disk.img$/,
+  },
   {
     title: 'a rollback by an exchange, of a volume that has grown',
     before: createWithSnapshot,
@@ -251,7 +259,7 @@ async function violationsOf(change: Change, interruption?: FailPoint): Promise<s
   return [...disk.violations].filter((violation) => harmless?.test(violation) !== true);
 }
 
-describe.each(CHANGES)('$title', (change) => {
+describe.each(CHANGES.map((change) => [change.title, change] as const))('%s', (_title, change) => {
   it('reaches the disk in order', async () => {
     expect(await violationsOf(change)).toEqual([]);
   });
@@ -302,6 +310,18 @@ describe('the keeper', () => {
       'report',
     ]);
   });
+});
+
+it('a backup gets no private copy whose sync has failed', async () => {
+  const replica = { pool: 'ext4', volumeId: 'v111111111', sizeBytes: 4 * MIB, generation: 1, isThick: false };
+  onTestFinished(() => store.delete(replica));
+  await create(replica);
+  const failing = { isShared: false, synced: () => Promise.reject(new Error('the sync has failed')) };
+  vi.spyOn(keeperJobs, 'copyFile').mockResolvedValue(failing);
+  await store.snapshots.capture(ctx, replica, 'private', ignore);
+  await expect(store.snapshots.keepPrivate(ctx, replica, 'private', undefined)).rejects.toThrow(
+    'the sync has failed',
+  );
 });
 
 it('the mounter syncs the new size of a file', async () => {
