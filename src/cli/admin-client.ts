@@ -14,6 +14,7 @@ const TIMEOUT_MS = 30_000;
 /** `docker plugin enable` returns before the admin socket listens. A command waits for it until it has run this long. */
 const START_WAIT_MS = 10_000;
 const POLL_MS = 200;
+const PROBE_MS = 3000;
 /** The system's error codes that mean that the plugin has not received the request. */
 const notSent = new Set([...notListening, 'EACCES', 'EPERM']);
 
@@ -41,6 +42,7 @@ export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_
     const { status, text } = await askSocket(socketPath, request, timeoutMs).catch(
       async (reason: unknown) => {
         const { code = '', message } = reason as NodeJS.ErrnoException;
+        if (code === 'ETIMEDOUT' && (await isAnswering(socketPath))) throw unfinished(request, timeoutMs);
         const failure = await explainUnreachable(situation, code, message);
         if (request.method === 'GET' || notSent.has(code)) throw failure;
         const warning = `${failure.message}. The plugin may have made the change anyway: check before you try again`;
@@ -63,6 +65,23 @@ export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_
       await ask({ method: 'DELETE', path: path + queryString(query) });
     },
   };
+}
+
+/** Tells a plugin that hangs from a request that takes long. The plugin answers this one from memory. */
+function isAnswering(socketPath: string): Promise<boolean> {
+  return askSocket(socketPath, { method: 'GET', path: '/v1/health' }, PROBE_MS).then(
+    ({ status }) => status === 200,
+    () => false,
+  );
+}
+
+function unfinished({ method }: SocketRequest, timeoutMs: number): Failure {
+  const text =
+    `the plugin runs, but has not finished the request within ${String(Math.ceil(timeoutMs / 1000))} s: "docker openebs status" ` +
+    'shows whether a disk, a Ceph pool or another host has a problem';
+  const warning =
+    method === 'GET' ? '' : '. The plugin may still make the change: check before you try again';
+  return new Failure(exitCodes.failed, text + warning);
 }
 
 function queryString(query: Query): string {

@@ -174,17 +174,25 @@ export function unknownHost(node: string, { action }: Route<unknown>): AppError 
 
 /** Ends a call that exceeds a limit of its route. Returns the function that cancels the limits. */
 function limitTime(sent: ClientRequest, { timeoutMs, connectTimeoutMs }: Route<unknown>): () => void {
+  // Only a plugin that runs completes the handshake.
+  let isAccepted = false;
+  const lateError = (seconds: string) =>
+    isAccepted
+      ? new AppError(
+          'unavailable',
+          `it has got the request, but has not finished it within ${seconds} s: "docker openebs status" shows whether that host, a disk or a Ceph pool has a problem`,
+        )
+      : new Error(`no answer within ${seconds} s`);
   const endAfter = (ms: number | undefined) =>
-    ms === undefined
-      ? undefined
-      : setTimeout(() => sent.destroy(new Error(`no answer within ${String(ms / 1000)} s`)), ms);
+    ms === undefined ? undefined : setTimeout(() => sent.destroy(lateError(String(ms / 1000))), ms);
   const connecting = endAfter(connectTimeoutMs);
   const answering = endAfter(timeoutMs);
-  sent.once('socket', (socket) =>
+  sent.once('socket', (socket) => {
     socket.once('connect', () => {
       clearTimeout(connecting);
-    }),
-  );
+    });
+    socket.once('secureConnect', () => (isAccepted = true));
+  });
   return () => {
     clearTimeout(connecting);
     clearTimeout(answering);

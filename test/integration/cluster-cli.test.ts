@@ -237,6 +237,17 @@ describe('docker openebs cluster init', () => {
     );
   });
 
+  it('does not say that the plugin is silent if only one request takes too long', async () => {
+    plugin.routes = {
+      'GET /v1/cluster': () => (polls() > 1 ? 'hang' : { body: clusterWith({}) }),
+      'GET /v1/health': answer({}),
+      'POST /v1/cluster/init': answer({ cluster: 'c1' }),
+    };
+    const { code, err } = await run('cluster', 'init', '--advertise', ADDRESS, '--timeout', '500ms');
+    expect(err).toContain('the plugin runs, but has not finished the request');
+    expect(code).toBe(1);
+  });
+
   it('stops waiting for a plugin that does not answer', async () => {
     plugin.routes = {
       'GET /v1/cluster': () => (polls() > 1 ? 'hang' : { body: clusterWith({}) }),

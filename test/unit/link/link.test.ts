@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { connect, type ConnectionOptions } from 'node:tls';
-import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 import { ensureCertificates } from '../../../src/cluster/certificates/certificates.js';
 import { AuthorityTrust } from '../../../src/cluster/trust/authority-trust.js';
@@ -327,6 +327,20 @@ describe.each([
     await expect(one.request(ctx, 'n3', clockRoute, undefined)).rejects.toMatchObject({
       code: 'unavailable',
     });
+  });
+
+  it('does not call a host unreachable that is only late with its answer', async () => {
+    const arrived = Promise.withResolvers<undefined>();
+    two.serveRequest(ctx, greet, () => {
+      arrived.resolve(undefined);
+      return new Promise<string>(() => undefined);
+    });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const late = one.request(ctx, 'n2', { ...greet, timeoutMs: 1000 }, '');
+    await arrived.promise;
+    vi.advanceTimersByTime(1000);
+    await expect(late).rejects.toThrow('cannot greet host host-n2: it has got the request');
   });
 
   it('says that a host is not in the cluster', async () => {
