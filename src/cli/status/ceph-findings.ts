@@ -7,13 +7,12 @@ import { type Documents, type Finding, wrong } from './finding.js';
 /** A full pool stops its writers, so the warning must come early. */
 const NEARLY_FULL = 0.85;
 
-const MORE_SPACE =
-  'raise the quota ("ceph osd pool set-quota"), add OSDs, or delete snapshots and the volumes in the trash';
+const MORE_SPACE = 'raise the quota ("ceph osd pool set-quota"), or add OSDs';
 
 /** By state: the remedy and the consequence. */
 const ADVICE: Readonly<Record<string, readonly [todo: string, meanwhile: string]>> = {
   unreachable: [
-    'run "ceph status" on a host of Ceph, and check the network to its monitors (TCP ports 3300 and 6789)',
+    'run "ceph status" on a host of Ceph, and check the network to its monitors (TCP ports 3300 and 6789). If they have new addresses, repeat "docker openebs pool create" with the new ceph.conf',
     'its volumes cannot be mounted or changed there, and their reads and writes may wait',
   ],
   slow: [
@@ -27,11 +26,11 @@ const ADVICE: Readonly<Record<string, readonly [todo: string, meanwhile: string]
 export function* cephFindings({ ceph }: Documents): Generator<Finding> {
   for (const pool of ceph?.pools ?? []) {
     const troubled = pool.hosts.filter(({ state }) => state !== 'ok');
-    for (const [problem, state] of new Map(troubled.map((one) => [one.problem, one.state]))) {
+    for (const [problem, { remedy, state }] of new Map(troubled.map((one) => [one.problem, one]))) {
       const hosts = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
       const where = state === 'full' ? '' : ` on ${few(hosts)}`;
       const [todo, meanwhile] = ADVICE[state] ?? ['fix the cause that is named above', ''];
-      yield wrong(`Ceph pool ${pool.name}`, `is ${state}${where}: ${problem}`, todo, meanwhile);
+      yield wrong(`Ceph pool ${pool.name}`, `is ${state}${where}: ${problem}`, remedy ?? todo, meanwhile);
     }
     if (!troubled.some(({ state }) => state === 'full')) yield* spaceFindings(pool);
   }
@@ -55,7 +54,7 @@ function* spaceFindings(pool: CephPoolMessage): Generator<Finding> {
   yield wrong(
     `Ceph pool ${pool.name}`,
     `is nearly full: ${size(freeBytes)} of ${size(sizeBytes)} are free`,
-    MORE_SPACE,
-    'when it is full, all writes to its volumes wait',
+    `${MORE_SPACE}, or delete snapshots and the volumes in the trash`,
+    'when it is full, all writes to its volumes wait, and you cannot delete the snapshots of mounted volumes',
   );
 }

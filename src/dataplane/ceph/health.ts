@@ -6,6 +6,7 @@ import { unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import { CephError, type CephPool } from './ceph.js';
 import type { CephClient } from './client.js';
+import { FLAGS_QUERY, flagsOf, fullnessOf } from './full.js';
 import { Ownership } from './ownership.js';
 import { isDenied } from './trial.js';
 
@@ -15,6 +16,8 @@ export const cephHealthShape = z.object({
   state: z.string(),
   /** The cause, and for `unusable` also the remedy. Empty if the state is `ok`. */
   problem: z.string(),
+  /** Only for `full`, where it depends on the cause. */
+  remedy: z.string().optional(),
   /** Of the RBD pool, within its quota; both 0 if they are not known. */
   sizeBytes: z.number(),
   freeBytes: z.number(),
@@ -34,7 +37,6 @@ const usage = z.object({
     }),
   ),
 });
-const flags = z.array(z.object({ pool_name: z.string(), flags_names: z.string() }));
 const checks = z.object({
   checks: z.record(z.string(), z.object({ summary: z.object({ message: z.string() }) })),
 });
@@ -81,7 +83,7 @@ export async function checkHealth(
   }
   const failure = (reason: unknown) => AppError.from(reason);
   const [flags, usage, checks, owner] = await Promise.all([
-    ask({ prefix: 'osd pool ls', detail: 'detail' }).catch(failure),
+    ask(FLAGS_QUERY).catch(failure),
     ask({ prefix: 'df', detail: 'detail' }).catch(failure),
     ask({ prefix: 'health' }).catch(failure),
     new Ownership(ceph, pool).read(ctx, limit).catch(failure),
@@ -97,20 +99,16 @@ function unknownSpace(state: string, problem: string): CephHealth {
 export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): CephHealth {
   const { name, rbdPool } = pool;
   if (answers.flags instanceof AppError) return judgeLogin(pool, answers.flags);
-  const listed = flags.safeParse(answers.flags).data;
-  const own = listed?.find(({ pool_name: found }) => found === rbdPool);
-  if (listed && !own)
+  const flags = flagsOf(pool, answers.flags);
+  if (flags === null)
     return unknownSpace(
       'unusable',
       `Ceph has no pool ${rbdPool} any more: if it was renamed, give it its name back. If it was deleted, restore the volumes of pool ${name} from backups`,
     );
   const space = spaceOf(rbdPool, answers.usage);
-  const set = own?.flags_names.split(',') ?? [];
-  if (!set.includes('full')) return { ...space, ...judgeReads(pool, host, answers) };
-  const problem = set.includes('full_quota')
-    ? `RBD pool ${rbdPool} has reached its quota`
-    : 'an OSD has no space left';
-  return { ...space, freeBytes: 0, state: 'full', problem };
+  const fullness = fullnessOf(pool, flags);
+  if (fullness === null) return { ...space, ...judgeReads(pool, host, answers) };
+  return { ...space, freeBytes: 0, state: 'full', ...fullness };
 }
 
 function judgeLogin({ monitors, name, user }: CephPool, failure: AppError): CephHealth {

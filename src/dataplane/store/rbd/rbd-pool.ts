@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
+import { sleep } from '../../../lib/sleep.js';
 import {
   type Ceph,
   CEPH_ERRNO,
@@ -12,6 +13,7 @@ import {
   imageSpec,
   poolArguments,
 } from '../../ceph/ceph.js';
+import { FLAGS_QUERY, flagsOf, fullnessOf } from '../../ceph/full.js';
 import { LostDataError } from '../store.js';
 import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } from './names.js';
 
@@ -25,6 +27,8 @@ const FENCE = '--rbd-blocklist-expire-seconds=315360000';
 /** For work that grows with the image. A short call comes first, and notices a Ceph that does not answer. */
 const LONG = { timeoutMs: Infinity };
 const USAGE = { timeoutMs: 10_000 };
+/** A change that takes longer may wait for space. */
+const SLOW_MS = 3000;
 
 const arrivalShape = z.object({ node: z.string(), generation: z.int() });
 
@@ -65,6 +69,8 @@ export interface RbdDeps {
   readonly isAttached: (volumeId: string) => boolean;
   /** Rejects if another cluster has taken the pool over. */
   readonly requireOwned: (ctx: Ctx, pool: CephPool) => Promise<void>;
+  /** Replaces `SLOW_MS`, for tests. */
+  readonly slowMs?: number;
 }
 
 /** One Ceph pool. Each method throws what `Ceph.rbd` throws. */
@@ -74,9 +80,10 @@ export class RbdPool {
   readonly #ceph: Ceph;
   readonly #isAttached: RbdDeps['isAttached'];
   readonly #requireOwned: RbdDeps['requireOwned'];
+  readonly #slowMs: number;
 
   /** @throws `unavailable` if there is no such pool */
-  constructor(ctx: Ctx, { ceph, isAttached, requireOwned }: RbdDeps, name: string) {
+  constructor(ctx: Ctx, { ceph, isAttached, requireOwned, slowMs = SLOW_MS }: RbdDeps, name: string) {
     const record = ceph.find(name);
     if (record === undefined)
       throw new AppError('unavailable', `there is no Ceph pool ${name}: see "docker openebs pool ls"`);
@@ -85,6 +92,7 @@ export class RbdPool {
     this.#ceph = ceph;
     this.#isAttached = isAttached;
     this.#requireOwned = requireOwned;
+    this.#slowMs = slowMs;
   }
 
   get name(): string {
@@ -102,6 +110,12 @@ export class RbdPool {
    */
   requireOwned(): Promise<void> {
     return this.#requireOwned(this.ctx, this.record);
+  }
+
+  /** @throws `no_space` if Ceph holds back all writes to the pool */
+  async rejectIfFull(): Promise<void> {
+    const text = await this.#explainIfFull(this.ctx);
+    if (text !== null) throw new AppError('no_space', text);
   }
 
   /**
@@ -151,7 +165,7 @@ export class RbdPool {
   }
 
   async setState(image: string, state: ImageState): Promise<void> {
-    await this.#run([
+    await this.#write([
       'image-meta',
       'set',
       this.spec(image),
@@ -161,8 +175,8 @@ export class RbdPool {
   }
 
   async setRollingBack(image: string, isRollingBack: boolean): Promise<void> {
-    if (isRollingBack) await this.#run(['image-meta', 'set', this.spec(image), ROLLBACK_KEY, 'yes']);
-    else await this.#run(['image-meta', 'remove', this.spec(image), ROLLBACK_KEY]);
+    if (isRollingBack) await this.#write(['image-meta', 'set', this.spec(image), ROLLBACK_KEY, 'yes']);
+    else await this.#write(['image-meta', 'remove', this.spec(image), ROLLBACK_KEY]);
   }
 
   /** Returns the names and sizes of all snapshots of an image. */
@@ -177,20 +191,37 @@ export class RbdPool {
     return all.sort((one, other) => one.snapshot.sequence - other.snapshot.sequence);
   }
 
-  /** Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends with the last clone. */
+  /**
+   * Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends with the last clone.
+   * A rollback waits while the pool is full.
+   * @throws `no_space` for a removal, if the pool is full and the image has a writer
+   */
   async snap(verb: 'create' | 'rm' | 'rollback', image: string, snapshot: string): Promise<void> {
-    if (verb === 'rm') await this.requireOwned();
     const args = ['snap', verb, '--no-progress', this.spec(`${image}@${snapshot}`)];
-    await this.#run(args, verb === 'create' ? {} : LONG);
+    if (verb === 'create') await this.#write(args);
+    else if (verb === 'rollback') await this.#run(args, LONG);
+    else await this.#removeSnapshot(image, args);
+  }
+
+  /** `rbd` may delete in a full pool. But it passes the removal to the owner of the lock, who waits, and carries it out much later. */
+  async #removeSnapshot(image: string, args: readonly string[]): Promise<void> {
+    const [lock] = await Promise.all([this.#lockOf(image), this.requireOwned()]);
+    if (lock === undefined) {
+      await this.#run(args, LONG);
+      return;
+    }
+    await this.rejectIfFull();
+    await this.#write(args, LONG);
   }
 
   async renameSnapshot(image: string, from: string, to: string): Promise<void> {
-    await this.#run(['snap', 'rename', this.spec(`${image}@${from}`), this.spec(`${image}@${to}`)]);
+    await this.#write(['snap', 'rename', this.spec(`${image}@${from}`), this.spec(`${image}@${to}`)]);
   }
 
   /** Call it only for an image that `sizeOf` does not find. */
   async create(image: string, sizeBytes: number): Promise<void> {
-    const create = () => this.#run(['create', ...FEATURES, `--size=${String(sizeBytes)}B`, this.spec(image)]);
+    const create = () =>
+      this.#write(['create', ...FEATURES, `--size=${String(sizeBytes)}B`, this.spec(image)]);
     await create().catch(async (reason: unknown) => {
       if (!(reason instanceof CephError) || reason.errno !== CEPH_ERRNO.EEXIST) throw reason;
       if ((await this.sizeOf(image)) !== null) return;
@@ -203,22 +234,22 @@ export class RbdPool {
   /** The clone shares its blocks with the snapshot. It has none of the plugin's metadata. */
   async clone(origin: string, snapshot: string, image: string): Promise<void> {
     const specs = [this.spec(`${origin}@${snapshot}`), this.spec(image)];
-    await this.#run(['clone', '--rbd-default-clone-format=2', ...FEATURES, ...specs]);
+    await this.#write(['clone', '--rbd-default-clone-format=2', ...FEATURES, ...specs]);
     for (const key of Object.keys(await this.#metadataOf(image)))
-      if (key.startsWith('openebs.')) await this.#run(['image-meta', 'remove', this.spec(image), key]);
+      if (key.startsWith('openebs.')) await this.#write(['image-meta', 'remove', this.spec(image), key]);
   }
 
   /** Fails if the image is larger, unless it may shrink. */
   async resize(image: string, sizeBytes: number, mayShrink = false): Promise<void> {
     if ((await this.sizeOf(image)) === sizeBytes) return;
     const args = ['resize', '--no-progress', `--size=${String(sizeBytes)}B`, this.spec(image)];
-    await (mayShrink ? this.#run([...args, '--allow-shrink'], LONG) : this.#run(args));
+    await (mayShrink ? this.#run([...args, '--allow-shrink'], LONG) : this.#write(args));
   }
 
   /** Never replaces an image. */
   async rename(from: string, to: string): Promise<void> {
     await this.requireOwned();
-    await this.#run(['rename', this.spec(from), this.spec(to)]);
+    await this.#write(['rename', this.spec(from), this.spec(to)]);
   }
 
   /**
@@ -241,7 +272,7 @@ export class RbdPool {
    */
   async dropDeadWriter(image: string): Promise<string | null> {
     const spec = this.spec(image);
-    const [lock] = await this.#read(locksShape, ['lock', 'ls', spec]);
+    const lock = await this.#lockOf(image);
     if (lock === undefined) return null;
     const { watchers } = await this.#read(statusShape, ['status', spec]);
     if (watchers.some(({ client }) => `client.${String(client)}` === lock.locker)) return lock.address;
@@ -251,7 +282,7 @@ export class RbdPool {
       throw new AppError('unavailable', text);
     }
     await this.requireOwned();
-    await unlessAbsent(this.#run(['lock', 'rm', spec, lock.id, lock.locker]));
+    await unlessAbsent(this.#write(['lock', 'rm', spec, lock.id, lock.locker]));
     return null;
   }
 
@@ -279,15 +310,46 @@ export class RbdPool {
     const range = Buffer.alloc(16);
     range.writeBigUInt64LE(BigInt(head.length), 8);
     const input = Buffer.concat([Buffer.from('rbd diff v1\nw'), range, head, Buffer.from('e')]);
-    await this.#run(['import-diff', '--no-progress', '-', this.spec(image)], { input });
+    await this.#write(['import-diff', '--no-progress', '-', this.spec(image)], { input });
   }
 
   #metadataOf(image: string): Promise<Record<string, string>> {
     return this.#read(z.record(z.string(), z.string()), ['image-meta', 'list', this.spec(image)]);
   }
 
-  #run(args: readonly string[], options?: CephOptions): Promise<string> {
-    return this.#ceph.rbd(this.ctx, this.record, [...args, FENCE], options);
+  async #lockOf(image: string): Promise<z.infer<typeof locksShape>[number] | undefined> {
+    return (await this.#read(locksShape, ['lock', 'ls', this.spec(image)]))[0];
+  }
+
+  #run(args: readonly string[], options?: CephOptions, ctx = this.ctx): Promise<string> {
+    return this.#ceph.rbd(ctx, this.record, [...args, FENCE], options);
+  }
+
+  /**
+   * Runs a change that a full pool holds back without an error.
+   * @throws `unavailable` as soon as it waits for space. As after a timeout, Ceph may still apply it
+   */
+  async #write(args: readonly string[], options?: CephOptions): Promise<void> {
+    const ended = new AbortController();
+    const ctx = { ...this.ctx, signal: AbortSignal.any([this.ctx.signal, ended.signal]) };
+    const change = this.#run(args, options, ctx);
+    const watch = async () => {
+      for (;;) {
+        await sleep(this.#slowMs, ctx.signal);
+        if (ctx.signal.aborted) return change;
+        const text = await this.#explainIfFull(ctx).catch(() => null);
+        if (text !== null) throw new AppError('unavailable', text);
+      }
+    };
+    await Promise.race([change, watch()]).finally(() => {
+      ended.abort();
+    });
+  }
+
+  async #explainIfFull(ctx: Ctx): Promise<string | null> {
+    const flags = flagsOf(this.record, await this.#ceph.ask(ctx, this.record, FLAGS_QUERY));
+    const fullness = fullnessOf(this.record, flags ?? []);
+    return fullness && `Ceph pool ${this.name} is full (${fullness.problem}): ${fullness.remedy}`;
   }
 
   async #read<T>(shape: z.ZodType<T>, args: readonly string[], options?: CephOptions): Promise<T> {

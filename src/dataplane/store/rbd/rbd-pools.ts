@@ -115,6 +115,8 @@ export class RbdPools {
   async requireSpace(name: string): Promise<void> {
     const disk = await this.diskOf(name);
     if (disk.freeBytes >= reserveOf(disk)) return;
+    // Fewer remedies work once Ceph itself calls the pool full.
+    await this.open(name).rejectIfFull();
     const text = `Ceph pool ${name} is full (it has less than ${formatSize(reserveOf(disk))} free): remove volumes or snapshots, empty its trash ("docker openebs volume ls --deleted"), raise its quota, or add disks to Ceph`;
     throw new AppError('no_space', text);
   }

@@ -55,7 +55,7 @@ export class RbdSnapshots implements Snapshots {
 
   async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
     const pool = this.#parts.pools.open(replica.pool, ctx);
-    await Promise.all([verify(pool, replica), pool.requireOwned()]);
+    await Promise.all([verify(pool, replica), pool.requireOwned(), pool.rejectIfFull()]);
     // Here, because writers wait for `capture`.
     await pool.dropDeadWriter(imageOf(replica.volumeId));
     return { isInstant: true, copyBytes: 0, holdMs: HOLD_MS };
@@ -162,7 +162,7 @@ export class RbdSnapshots implements Snapshots {
     const pool = pools.open(replica.pool, ctx);
     this.#prepared.delete(replica.volumeId);
     const { snapshot } = requireSnapshot((await findSnapshots(pool, replica)).snapshots, name);
-    await Promise.all([pool.requireOwned(), pools.requireSpace(pool.name)]);
+    await Promise.all([pool.requireOwned(), pool.rejectIfFull(), pools.requireSpace(pool.name)]);
     const disk = await pools.diskOf(pool.name);
     const others = [...this.#prepared.values()].filter((one) => one.disk === disk.id);
     const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);

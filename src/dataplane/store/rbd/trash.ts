@@ -29,7 +29,7 @@ export class RbdTrash {
     if (!images.some(({ name }) => name === image)) return;
     await pool.requireOwned();
     // The new name needs a new object, for which a full Ceph would wait.
-    if ((await this.#pools.diskOf(pool.name)).freeBytes === 0) await this.#pools.requireSpace(pool.name);
+    await pool.rejectIfFull();
     await pool.requireUnused(image);
     await pool.setState(image, { ...(await pool.stateOf(image)), label });
     // A clock that is behind must not make the newest volume the first one to be purged.
