@@ -12,6 +12,7 @@ package Role;
 #   reload   read the spec again and apply it, then answer like status
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   grow     initiator: extend the device to the number of bytes that follows; answers like openebs-mounter (mounter.c)
+#   monitors initiator of an RBD image: Ceph's monitors now have the addresses that follow; answers like status
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
 #   freeze   hold a freeze of the volume whose ID follows, in a process of its own (freeze.c)
 #   write    keeper: write to a pool, in a process of its own (Keeper.pm)
@@ -303,6 +304,12 @@ sub answer {
         $self->run_program($client);
         return;
     }
+    if ($command =~ /\Amonitors (\S+)\z/ && $self->can('set_monitors')) {
+        my $monitors = $1;
+        eval { $self->set_monitors($monitors); 1 } or $self->say_log(trimmed($@));
+        $self->tell_status($client);
+        return;
+    }
     if ($command eq 'wait') {
         push @{ $self->{waiting} }, { client => $client, until => now() + $WAIT_SECONDS };
         return;
@@ -411,6 +418,8 @@ sub try_tick {
     return;
 }
 
+sub drain_seconds { my ($self) = @_; return $self->{spec}{drain} // 90 }
+
 sub trimmed { my ($text) = @_; $text =~ s/\s+\z//; return $text }
 
 # Each role implements apply_spec, status, tick, shut_down, and drained, which returns true if nobody uses the role any more.
@@ -441,7 +450,7 @@ sub run {
             undef $client;
         }
         if ($self->{terminating} && !defined $self->{stop_at}) {
-            $self->{stop_at} = now() + ($self->{spec}{drain} // 90);
+            $self->{stop_at} = now() + $self->drain_seconds;
             $self->set_state('draining');
         }
         $self->try_tick;

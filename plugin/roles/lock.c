@@ -10,6 +10,7 @@
  * - The previous claimant has closed the image, or is on the blocklist for ten years. Who has the lock meanwhile does not matter.
  * - A claimant of the same epoch is cut off only if it does not answer: it is a killed QEMU, or this host before it lost power.
  * - Each step names a client that was read before the claim. So a host that is suspended between two steps cannot hit its successor.
+ * - A process that opens the image again (reopen.c) goes on only if its former client still has the claim and the lock.
  * - QEMU never changes the size of the image. It would shrink it without a question.
  */
 #define _GNU_SOURCE
@@ -19,7 +20,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -76,12 +76,21 @@ struct claim {
     char text[TEXT_BYTES];
 };
 
+/* Each client has its own, because that of a client which reopen.c has replaced may wait for ever. */
+struct watch {
+    void *pool;
+    struct claim claim;
+    /* Keeps `watch_claim` from a pool that QEMU has closed. */
+    pthread_mutex_t closing;
+    _Atomic int has_ended;
+};
+
 static void *pool, *cluster, *opening;
 static char header[TEXT_BYTES];
 static struct claim own;
-/* Keeps `watch_claim` from a pool that QEMU has closed. */
-static pthread_mutex_t closing = PTHREAD_MUTEX_INITIALIZER;
 static int has_claim;
+/* Of the client that has opened the image last; NULL until the first one has. */
+static struct watch *watch;
 
 /* QEMU loads librbd together with a module, where RTLD_NEXT does not find it. */
 static void find_real_functions(void)
@@ -130,10 +139,10 @@ static void require(int result, const char *action)
         END(FAILED, "cannot %s: %s", action, strerror(-result));
 }
 
-static int read_claim(struct claim *claim)
+static int read_claim(void *io, struct claim *claim)
 {
     memset(claim, 0, sizeof *claim);
-    const int result = ceph.rados_getxattr(pool, header, CLAIM_ATTRIBUTE, claim->text, sizeof claim->text - 1);
+    const int result = ceph.rados_getxattr(io, header, CLAIM_ATTRIBUTE, claim->text, sizeof claim->text - 1);
     sscanf(claim->text, "%63s %" SCNu64 " %" SCNu64 " %127s", claim->volume, &claim->epoch, &claim->client.id, claim->client.address);
     return result == -ENODATA ? 0 : result;
 }
@@ -175,12 +184,28 @@ static void blocklist(struct client *client)
     fprintf(stderr, "blocklisted %s, the previous user of the image\n", client->address);
 }
 
+#define TAKEN_OVER "another Ceph client has taken the image over, or has blocklisted this one"
+
+/* The kernel has cached what the former client has read. That is still true only if nobody else could write since. */
+static uint64_t take_former_claim(struct claim *former, uint64_t lock_owner)
+{
+    if (lock_owner != former->client.id)
+        END(FENCED, TAKEN_OVER);
+    blocklist(&former->client);
+    const int result = replace_claim(former->text, own.text);
+    if (result == -ECANCELED)
+        END(FENCED, TAKEN_OVER);
+    require(result, "write to the header of the image");
+    has_claim = 1;
+    return former->client.id;
+}
+
 /* Returns the client that this has cut off; 0: none. */
 static uint64_t take_claim(void)
 {
     for (;;) {
         struct claim last;
-        require(read_claim(&last), "read the header of the image");
+        require(read_claim(pool, &last), "read the header of the image");
         /* Epochs begin again when another volume imports the image. */
         const int is_imported = strcmp(last.volume, own.volume) != 0;
         if ((is_imported || last.epoch >= own.epoch) && last.client.id != 0 && answers(&last.client))
@@ -236,32 +261,31 @@ static void break_dead_lock(struct lock *lock, uint64_t cut_off)
 }
 
 /* A blocklisted QEMU would keep its device, on which nothing works. After its end, the plugin replaces the device or removes it. */
-static void *watch_claim(void *unused)
+static void *watch_claim(void *argument)
 {
-    for (int is_open = 1; is_open;) {
+    struct watch *watched = argument;
+    while (!watched->has_ended) {
         struct claim now;
         sleep(WATCH_SECONDS);
-        pthread_mutex_lock(&closing);
-        is_open = has_claim;
-        const int result = is_open ? read_claim(&now) : -ENOENT;
+        pthread_mutex_lock(&watched->closing);
+        const int result = watched->has_ended ? -ENOENT : read_claim(watched->pool, &now);
         /* The claim also tells it if somebody has cleared the blocklist. */
-        if (result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, own.text) != 0)) {
-            fprintf(stderr, "openebs: another Ceph client has taken the image over, or has blocklisted this one\n");
+        const int is_lost = result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, watched->claim.text) != 0);
+        if (is_lost && !watched->has_ended) {
+            fprintf(stderr, "openebs: " TAKEN_OVER "\n");
             _exit(FENCED);
         }
-        pthread_mutex_unlock(&closing);
+        pthread_mutex_unlock(&watched->closing);
     }
-    return unused;
+    return NULL;
 }
 
 static void start_watch(void)
 {
-    pthread_t thread;
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    require(-pthread_create(&thread, NULL, watch_claim, NULL), "start a thread");
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    watch = malloc(sizeof *watch);
+    require(watch ? 0 : -ENOMEM, "start a thread");
+    *watch = (struct watch){.pool = pool, .claim = own, .closing = PTHREAD_MUTEX_INITIALIZER};
+    require(-start_thread(watch_claim, watch), "start a thread");
 }
 
 static void describe_own_claim(void *image)
@@ -275,7 +299,9 @@ static void describe_own_claim(void *image)
     snprintf(header, sizeof header, "rbd_header.%s", id);
     snprintf(own.volume, sizeof own.volume, "%s", volume);
     own.epoch = strtoull(epoch, NULL, 10);
-    snprintf(own.text, sizeof own.text, "%s %" PRIu64 " %" PRIu64 " %s", volume, own.epoch, ceph.rados_get_instance_id(cluster), address);
+    own.client.id = ceph.rados_get_instance_id(cluster);
+    snprintf(own.client.address, sizeof own.client.address, "%s", address);
+    snprintf(own.text, sizeof own.text, "%s %" PRIu64 " %" PRIu64 " %s", volume, own.epoch, own.client.id, address);
     free(address);
 }
 
@@ -293,7 +319,12 @@ static void reject_unfinished_rollback(void *image)
 int rbd_open(void *io, const char *name, void **image, const char *snapshot)
 {
     struct lock lock;
-    find_real_functions();
+    if (watch)
+        watch->has_ended = 1;
+    else
+        find_real_functions();
+    opening = NULL;
+    has_claim = 0;
     int result = ceph.rbd_open(io, name, image, snapshot);
     if (result == -ENOENT)
         END(MISSING, "the RBD image %s does not exist: restore it (see rbd trash ls), or remove the volume", name);
@@ -304,7 +335,7 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     reject_unfinished_rollback(*image);
     describe_own_claim(*image);
     read_lock(&lock);
-    break_dead_lock(&lock, take_claim());
+    break_dead_lock(&lock, watch ? take_former_claim(&watch->claim, lock.owner.id) : take_claim());
     result = ceph.rbd_lock_acquire(*image, LOCK_MODE_EXCLUSIVE);
     if (result == -EROFS)
         END(LOCKED, "the Ceph client at %s keeps the lock of the RBD image %s: stop that client", lock.owner.address, name);
@@ -318,11 +349,11 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
 int rbd_close(void *image)
 {
     const int result = ceph.rbd_close(image);
-    pthread_mutex_lock(&closing);
+    pthread_mutex_lock(&watch->closing);
+    watch->has_ended = 1;
     if (result == 0)
         release_claim();
-    has_claim = 0;
-    pthread_mutex_unlock(&closing);
+    pthread_mutex_unlock(&watch->closing);
     return result;
 }
 

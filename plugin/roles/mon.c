@@ -1,5 +1,7 @@
 /*
- * Sends one command to the monitors of a Ceph cluster, and prints the answer: openebs-ceph-mon JSON
+ * Sends one command to the monitors of a Ceph cluster, and prints the answer: openebs-ceph-mon JSON [LAST_ANSWER]
+ * With LAST_ANSWER, it stays connected, and repeats the command until the answer is another one.
+ *
  * Ceph's own tool for that needs Python. CEPH_CONF and CEPH_USER name the cluster and the user. Like rbd, it exits with the number of
  * its error. It loads librados at run time, so that building it needs no package of Ceph.
  */
@@ -11,6 +13,9 @@
 
 typedef void *rados_t;
 
+/* Ceph writes each command to its audit log. The connection follows the monitors in between. */
+enum { REPEAT_SECONDS = 15 };
+
 static int fail(const char *what, int result)
 {
     fprintf(stderr, "%s: %s\n", what, strerror(-result));
@@ -19,11 +24,12 @@ static int fail(const char *what, int result)
 
 int main(int count, char **arguments)
 {
-    if (count != 2) return fail("usage: openebs-ceph-mon JSON", -EINVAL);
+    if (count != 2 && count != 3) return fail("usage: openebs-ceph-mon JSON [LAST_ANSWER]", -EINVAL);
     void *library = dlopen("librados.so.2", RTLD_NOW);
     int (*create)(rados_t *, const char *) = symbol(library, "rados_create");
     int (*read_file)(rados_t, const char *) = symbol(library, "rados_conf_read_file");
     int (*connect)(rados_t) = symbol(library, "rados_connect");
+    void (*release)(char *) = symbol(library, "rados_buffer_free");
     int (*command)(rados_t, const char **, size_t, const char *, size_t, char **, size_t *, char **, size_t *) =
         symbol(library, "rados_mon_command");
 
@@ -36,7 +42,12 @@ int main(int count, char **arguments)
 
     char *answer = NULL, *remark = NULL;
     size_t answer_bytes = 0, remark_bytes = 0;
-    result = command(cluster, (const char **)arguments + 1, 1, "", 0, &answer, &answer_bytes, &remark, &remark_bytes);
+    for (const char *last = arguments[2];; sleep(REPEAT_SECONDS)) {
+        result = command(cluster, (const char **)arguments + 1, 1, "", 0, &answer, &answer_bytes, &remark, &remark_bytes);
+        if (result < 0 || !last || answer_bytes != strlen(last) || memcmp(answer, last, answer_bytes) != 0) break;
+        release(answer);
+        release(remark);
+    }
     if (remark_bytes > 0) fprintf(stderr, "%.*s\n", (int)remark_bytes, remark);
     if (answer_bytes > 0) fwrite(answer, 1, answer_bytes, stdout);
     fflush(stdout);

@@ -8,7 +8,7 @@ import { readActivities } from '../dataplane/access/activity.js';
 import { Ownership } from '../dataplane/ceph/ownership.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
-import { createRbdAccess } from '../dataplane/access/rbd-access.js';
+import { createRbdAccess, tellMonitors } from '../dataplane/access/rbd-access.js';
 import { type CephClient, createCeph } from '../dataplane/ceph/client.js';
 import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
@@ -44,6 +44,7 @@ import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
+import { followMonitors } from './pools/ceph-monitors.js';
 import { CephPools } from './pools/ceph-pools.js';
 import { type ImageImport, importImage } from './pools/image-import.js';
 import { PoolService } from './pools/pool-service.js';
@@ -184,6 +185,11 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const connected = connectVolumes(deps);
   const { link } = parts;
   const cephPools = new CephPools(ctx, { node, ceph, records, liveness, link, use });
+  void followMonitors(ctx, {
+    records,
+    ceph,
+    tellInitiator: (caller, id, pool) => tellMonitors(caller, paths, id, pool),
+  });
   return {
     ...connected,
     deps,

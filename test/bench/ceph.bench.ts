@@ -147,10 +147,10 @@ async function measureJobs(name: string): Promise<Figures[]> {
 test('measures the memory', async () => {
   await createVolume(host, 'idle', { pool: 'ceph' });
   await startIdle(host, 'idle', 'idle');
-  // Each query to Ceph starts a program for a moment.
+  // Each query to Ceph starts a program for a moment. What stays is the role, and its child with the program that follows the monitors.
   const idle = await waitFor('the client runs no query', async () => {
     const pids = await processesOf('openebs-ceph');
-    return pids.length === 1 && pids;
+    return pids.length === 3 && pids;
   });
   const client = await memoryOf(idle);
   const volume = await memoryOf(await processesOf(await initiatorOf('idle')));

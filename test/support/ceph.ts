@@ -98,8 +98,6 @@ interface Place {
 export class LabCeph {
   readonly fsid = randomUUID();
   readonly address: string;
-  /** The value of `mon_host`. */
-  readonly monitors: string;
   /** The lab's network namespace, for `nsenter --net=`: a process in it reaches this Ceph. */
   readonly network: string;
   /** On this machine. Ceph's programs see it as /var/lib/ceph. */
@@ -110,6 +108,8 @@ export class LabCeph {
   readonly #tree: string;
   #holder: ChildProcess | undefined;
   #init = 0;
+  /** The number of the only monitor. Each has its own ports. */
+  #monitor = 0;
   readonly #daemons = new Map<string, ChildProcess>();
   #output = '';
 
@@ -120,7 +120,11 @@ export class LabCeph {
     this.network = place.network;
     this.dir = join(place.dir, `ceph${String(index)}`);
     this.address = `10.99.0.${String(254 - index)}`;
-    this.monitors = `[v2:${this.address}:3300/0,v1:${this.address}:6789/0]`;
+  }
+
+  /** The value of `mon_host`. */
+  get monitors(): string {
+    return this.#addressesOf(this.#monitor);
   }
 
   /** The user `openebs`. */
@@ -134,8 +138,8 @@ export class LabCeph {
     writeFileSync(join(this.dir, 'ceph.conf'), this.#configuration());
     await this.#inNetwork('ip', 'addr', 'add', `${this.address}/24`, 'dev', 'br0');
     await this.#boot();
-    await this.#ok('sh', '-ec', this.#firstScript());
-    this.#start('mon', 'a');
+    await this.#inHome(this.#firstScript());
+    this.#start('mon', monitorName(this.#monitor));
     for (const id of this.#osds) {
       const uuid = randomUUID();
       mkdirSync(join(this.dir, `osd${id}`));
@@ -227,6 +231,34 @@ export class LabCeph {
     this.#signal(`osd.${String(id)}`, 'SIGCONT');
   }
 
+  /** Adds a monitor with another address, and removes the former one. Clients that are connected learn of both changes. */
+  async replaceMonitor(): Promise<void> {
+    const [former, next] = [monitorName(this.#monitor), monitorName(this.#monitor + 1)];
+    await this.#inHome(`
+      ceph mon getmap -o monmap
+      monmaptool --addv ${next} '${this.#addressesOf(this.#monitor + 1)}' monmap
+      ceph-mon -i ${next} --mkfs --monmap monmap`);
+    this.#start('mon', next);
+    const hasJoined = async () => new RegExp(`quorum \\S+ \\S*${next}`).test(await this.ceph('mon', 'stat'));
+    await waitFor('the new monitor has joined', hasJoined, { everyMs: 1000 });
+    this.#useNextMonitor();
+    await this.ceph('mon', 'rm', former);
+    await this.#kill(`mon.${former}`);
+  }
+
+  /** Gives the monitor another address while all daemons are off, so that no client learns of it. Needs `isDurable`. */
+  async moveMonitor(): Promise<void> {
+    const [former, next] = [monitorName(this.#monitor), monitorName(this.#monitor + 1)];
+    await this.powerOff();
+    this.#useNextMonitor();
+    await this.powerOn(`
+      mv mon-${former} mon-${next}
+      ceph-mon -i ${next} --extract-monmap monmap
+      monmaptool --rm ${former} monmap
+      monmaptool --addv ${next} '${this.monitors}' monmap
+      ceph-mon -i ${next} --inject-monmap monmap`);
+  }
+
   /** Kills all daemons at once. */
   async powerOff(): Promise<void> {
     const holder = this.#holder;
@@ -237,10 +269,14 @@ export class LabCeph {
     holder.kill('SIGKILL');
   }
 
-  /** Starts all daemons again, and waits until Ceph answers reads. Needs `isDurable`. */
-  async powerOn(): Promise<void> {
+  /**
+   * Starts all daemons again, and waits until Ceph answers reads. Needs `isDurable`.
+   * @param script runs before the daemons start, in the directory of their data
+   */
+  async powerOn(script = ''): Promise<void> {
     await this.#boot();
-    this.#start('mon', 'a');
+    await this.#inHome(script);
+    this.#start('mon', monitorName(this.#monitor));
     this.#start('mgr', 'a');
     for (const id of this.#osds) this.#start('osd', id);
     await this.rbd('ls');
@@ -263,6 +299,19 @@ export class LabCeph {
       ['INPUT', '-s', address, '-d', this.address, '-j', 'DROP'],
       ['OUTPUT', '-s', this.address, '-d', address, '-j', 'DROP'],
     ];
+  }
+
+  #addressesOf(monitor: number): string {
+    return `[v2:${this.address}:${String(3300 + monitor)}/0,v1:${this.address}:${String(6789 - monitor)}/0]`;
+  }
+
+  #useNextMonitor(): void {
+    this.#monitor += 1;
+    writeFileSync(join(this.dir, 'ceph.conf'), this.#configuration());
+  }
+
+  #inHome(script: string): Promise<string> {
+    return this.#ok('sh', '-ec', `cd ${HOME}\n${script}`);
   }
 
   #inNetwork(...command: string[]): Promise<string> {
@@ -339,15 +388,14 @@ export class LabCeph {
   #firstScript(): string {
     const key = (name: string, caps: string) => `ceph-authtool keyring -g -n ${name} ${caps}`;
     return `
-      cd ${HOME}
       mkdir no-modules
       ceph-authtool -C keyring -g -n mon. --cap mon 'allow *'
       ${key('client.admin', "--cap mon 'allow *' --cap osd 'allow *' --cap mgr 'allow *'")}
       ${key('mgr.a', "--cap mon 'profile mgr' --cap osd 'allow *'")}
       ${key('client.openebs', `--cap mon 'profile rbd' --cap osd 'profile rbd pool=${RBD_POOL}'`)}
       ${this.#osds.map((id) => key(`osd.${id}`, "--cap mon 'profile osd' --cap mgr 'profile osd' --cap osd 'allow *'")).join('\n')}
-      monmaptool --create --fsid ${this.fsid} --addv a '${this.monitors}' monmap
-      ceph-mon -i a --mkfs --monmap monmap`;
+      monmaptool --create --fsid ${this.fsid} --addv ${monitorName(0)} '${this.monitors}' monmap
+      ceph-mon -i ${monitorName(0)} --mkfs --monmap monmap`;
   }
 
   #configuration(): string {
@@ -372,7 +420,7 @@ mgr_stats_period = 1
 mgr_tick_period = 1
 mon_tick_interval = 1
 [mon]
-mon_data = ${HOME}/mon
+mon_data = ${HOME}/mon-$id
 public_addr = ${this.address}
 [mgr]
 public_addr = ${this.address}
@@ -390,6 +438,10 @@ osd_memory_target = 896M
 osd_op_queue = wpq
 `;
   }
+}
+
+function monitorName(monitor: number): string {
+  return `m${String(monitor)}`;
 }
 
 /** The pid of the only child of a process; 0 if it has none. */

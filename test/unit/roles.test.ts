@@ -80,6 +80,30 @@ describe('the roles', () => {
     expect([stdout, stderr]).toEqual([String(lines.length), '']);
   });
 
+  it.each([
+    { what: 'gives up when no request ends', completed: '7', inProgress: 1, expected: '46' },
+    { what: 'waits while requests end', completed: '$second', inProgress: 1, expected: 'never' },
+    { what: 'waits while a container needs none', completed: '7', inProgress: 0, expected: 'never' },
+  ])('a stopping initiator of an RBD image $what', ({ completed, expected, inProgress }) => {
+    const program = `
+      my $second;
+      *RbdInitiator::now = sub { $second };
+      *RbdInitiator::line_of = sub { "3 0 0 0 ${completed} 0 0 0 ${String(inProgress)} $second $second 0 0 0 0" };
+      *Initiator::drained = *Role::say_log = sub { 0 };
+      my $role = RbdInitiator->new;
+      @{$role}{qw(sys stop_at spec)} = ('loop', 90, { drain => 90 });
+      for ($second = 0; $second < 90 && $role->{stop_at} > $second; $second++) { $role->drained }
+      print $second == 90 ? 'never' : $second - 1;`;
+    const { stdout, stderr } = spawnSync(
+      'perl',
+      ['-Iplugin/roles', '-MRole', '-MRbdInitiator', '-e', program],
+      {
+        encoding: 'utf8',
+      },
+    );
+    expect([stdout, stderr]).toEqual([expected, '']);
+  });
+
   it('detect connections to a port, also before a login is finished', async () => {
     const server = net.createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1');
     await once(server, 'listening');

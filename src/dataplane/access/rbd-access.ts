@@ -5,6 +5,8 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { type Ceph, type CephPool, cephConfig } from '../ceph/ceph.js';
+import type { HostPaths } from '../host-paths.js';
+import { askRole } from '../roles/role-client.js';
 import { initiatorName, type RoleContainers } from '../roles/role-container.js';
 import { imageOf } from '../store/rbd/names.js';
 import { LostDataError } from '../store/store.js';
@@ -51,6 +53,20 @@ export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
       return all.filter((_, index) => isOwn[index]);
     },
   };
+}
+
+/**
+ * Tells the initiator of a volume, if one runs, where the monitors are now. It uses them if it has lost the ones that it knows
+ * (plugin/roles/reopen.c). A new initiator gets them in its spec.
+ * @throws like `askRole`
+ */
+export async function tellMonitors(
+  ctx: Ctx,
+  paths: Pick<HostPaths, 'container' | 'view'>,
+  volumeId: string,
+  { monitors }: CephPool,
+): Promise<void> {
+  await askRole(ctx, paths.view(paths.container(initiatorName(volumeId))), `monitors ${monitors.join(',')}`);
 }
 
 /** Initiators have the same names for both protocols. The iSCSI access reports and removes one whose spec is unreadable. */

@@ -28,6 +28,17 @@ export interface CephClient extends Ceph {
    */
   readonly start: (ctx: Ctx) => Promise<void>;
   /**
+   * Asks the monitors until their answer differs from `last`, and returns it as text. It stays connected meanwhile, without a time limit.
+   * It does not start the container, so it never works against a stop of the engine or of the cluster.
+   * @throws like `Ceph.ask`
+   */
+  readonly awaitAnswer: (
+    ctx: Ctx,
+    pool: CephPool,
+    command: Readonly<Record<string, unknown>>,
+    last: string,
+  ) => Promise<string>;
+  /**
    * Keeps the container running while the cluster has a Ceph pool, so that a failover does not wait for the import of the image. Removes
    * it after the last pool. Call it regularly.
    */
@@ -65,9 +76,14 @@ export function createCeph(options: CephClientOptions): CephClient {
     run: (ctx, pool, command, how) => runner.run(ctx, pool, command, how),
     rbd: (ctx, pool, args, how) => mustRun(ctx, pool, ['rbd', ...args], how),
     async ask(ctx, pool, command, how) {
-      const request = JSON.stringify({ format: 'json', ...command });
-      const answer = await mustRun(ctx, pool, [MONITOR_PROGRAM, request], how);
+      const answer = await mustRun(ctx, pool, queryOf(command), how);
       return answer.trim() === '' ? null : (JSON.parse(answer) as unknown);
+    },
+    async awaitAnswer(ctx, pool, command, last) {
+      const program = programOf(pool, [...queryOf(command), last], '');
+      const result = (await converse(container.socket, program, ctx.signal)) ?? rejectSilentContainer();
+      if (result.code !== 0) throw new CephError(pool, result);
+      return result.stdout.toString();
     },
     start: (ctx) => container.start(withDeadline(ctx, START_MS)),
     async maintain(ctx) {
@@ -131,6 +147,10 @@ class Runner {
     this.#slots.set(key, slots);
     return slots;
   }
+}
+
+function queryOf(command: Readonly<Record<string, unknown>>): string[] {
+  return [MONITOR_PROGRAM, JSON.stringify({ format: 'json', ...command })];
 }
 
 function kindOf([program, noun, verb]: readonly string[], timeoutMs: number): Kind {

@@ -3,19 +3,11 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { type Ceph, CEPH_ERRNO, CephError, type CephPool, imageSpec, poolArguments } from './ceph.js';
+import { MONITORS_QUERY, parseMonitors } from './monitors.js';
 import { Ownership } from './ownership.js';
 
 /** An address that is reserved for documentation (RFC 5737), so no client has it. */
 const NOBODY = '192.0.2.1:0/1';
-
-const monitorMap = z.object({
-  fsid: z.string(),
-  mons: z.array(
-    z.object({
-      public_addrs: z.object({ addrvec: z.array(z.object({ type: z.string(), addr: z.string() })) }),
-    }),
-  ),
-});
 
 /** True if Ceph has refused the key, or the key lacks a right. */
 export function isDenied(reason: unknown): reason is CephError {
@@ -33,7 +25,7 @@ export function leastRights({ namespace, rbdPool }: CephPool): string {
  * @throws `invalid_argument` if Ceph refuses the key, or is another one than `fsid` says; `unavailable`
  */
 export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephPool> {
-  const asked = ceph.ask(ctx, { ...pool, fsid: '' }, { prefix: 'mon dump' });
+  const asked = ceph.ask(ctx, { ...pool, fsid: '' }, MONITORS_QUERY);
   const answer = await asked.catch((cause: unknown) => {
     if (!isDenied(cause)) throw cause;
     const text =
@@ -41,15 +33,12 @@ export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephP
       `rights: ${leastRights(pool)}`;
     throw new AppError('invalid_argument', text, { cause });
   });
-  const { fsid, mons } = monitorMap.parse(answer);
+  const { fsid, monitors } = parseMonitors(answer);
   if (pool.fsid !== '' && pool.fsid !== fsid)
     throw new AppError(
       'invalid_argument',
       `the monitors belong to the Ceph ${fsid}, but the configuration is for ${pool.fsid}: use the ceph.conf of the right Ceph`,
     );
-  const monitors = mons.map(
-    ({ public_addrs: { addrvec } }) => `[${addrvec.map(({ type, addr }) => `${type}:${addr}`).join(',')}]`,
-  );
   return { ...pool, fsid, monitors };
 }
 

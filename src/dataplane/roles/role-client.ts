@@ -90,7 +90,7 @@ const MAX_ANSWER_BYTES = 65_536;
 export async function askRole(
   ctx: Ctx,
   directory: string,
-  command: 'status' | 'wait' | 'reload' | 'abandon' | 'end',
+  command: 'status' | 'wait' | 'reload' | 'abandon' | 'end' | `monitors ${string}`,
   timeoutMs = TIMEOUT_MS,
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');

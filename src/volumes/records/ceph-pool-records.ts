@@ -19,11 +19,17 @@ export class CephPoolRecords {
   readonly #state: State;
   readonly #cache: RecordCache;
   readonly #transact: Transact;
+  readonly #listeners: (() => void)[] = [];
 
   constructor(state: State, cache: RecordCache, transact: Transact) {
     this.#state = state;
     this.#cache = cache;
-    this.#transact = transact;
+    // The cache announces only the changes of other hosts.
+    this.#transact = async (ctx, decision) => {
+      const isWritten = await transact(ctx, decision);
+      if (isWritten) for (const listener of this.#listeners) listener();
+      return isWritten;
+    };
   }
 
   /** True also for a damaged record, so that its volumes never count as those of a directory. */
@@ -39,6 +45,14 @@ export class CephPoolRecords {
   /** Like `all`, in the form that the Ceph client takes. */
   pools(): CephPool[] {
     return this.all().map(cephPoolOf);
+  }
+
+  /** Calls the listener after any host has changed a record. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+    this.#cache.onChange((changed) => {
+      if (changed.some((key) => key.startsWith(keys.cephPools))) listener();
+    });
   }
 
   /** Reads one record from shared state into the cache. Null also if it is damaged. */
