@@ -40,6 +40,59 @@ export interface LocalCephClient extends CephClient {
   close(): Promise<void>;
 }
 
+/** A program with its own root, mounts and processes. It ends with the test run. */
+export interface Confined {
+  /** The pid of the process that holds its namespaces. */
+  readonly pid: number;
+  /** All that it has printed. */
+  output(): string;
+  hasEnded(): boolean;
+  /** Resolves when it has printed its first text, or has ended. */
+  readonly started: Promise<unknown>;
+  kill(): Promise<void>;
+}
+
+/**
+ * Runs a shell script in a read-only tree, with the devices of this machine.
+ * @param directory is writable, as /spec
+ */
+export function runInTree(tree: string, network: string, directory: string, script: string): Confined {
+  // pivot_root, and not chroot, lets go of the machine's mounts, among them the disks of lab hosts.
+  const prepare = `
+    mount -t tmpfs places /mnt; cd /mnt; mkdir dev proc run spec sys
+    mount -t overlay -o lowerdir=/mnt:${tree} root /mnt; cd /mnt
+    mount -t proc proc proc; mount --bind /dev dev; mount --bind /sys sys; mount -t tmpfs -o size=4m run run; mount --bind ${directory} spec
+    mkdir run/old; pivot_root . run/old; umount --lazy /run/old
+    exec env -i PATH=/usr/bin:/usr/sbin sh -ec "$0"`;
+  const unshare = ['unshare', '--fork', '--kill-child', '--mount', '--pid', 'sh', '-ec', prepare, script];
+  const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'nsenter', `--net=${network}`, ...unshare], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  const ended = once(child, 'exit');
+  let output = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding('utf8').on('data', (text: string) => (output += text));
+  return {
+    pid: child.pid!,
+    output: () => output,
+    hasEnded: () => child.exitCode !== null,
+    started: Promise.race([once(child.stdout, 'data'), ended]),
+    async kill() {
+      child.kill('SIGKILL');
+      await ended;
+    },
+  };
+}
+
+/** Starts a real role from the client's files, without Docker, and waits until it listens. Its spec is in the directory. */
+export async function startLocalRole(network: string, directory: string, name: string): Promise<Confined> {
+  const command = `OPENEBS_IMAGE=${await buildCephClient()} exec /usr/local/lib/openebs/openebs-role ${name}`;
+  const role = runInTree(cephClientTree, network, directory, command);
+  // It logs its first line when it listens.
+  await role.started;
+  return role;
+}
+
 /**
  * Starts the real role from the client's files, without Docker.
  * @param network the network namespace in which Ceph is reachable, such as `LabCeph.network`
@@ -54,18 +107,7 @@ export async function startLocalCeph(
   const directory = paths.view(paths.container(CEPH_CLIENT_NAME));
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, 'spec'), '');
-  const script = `
-    mount --bind ${cephClientTree} ${cephClientTree}; cd ${cephClientTree}
-    mount -t proc proc proc; mount --bind /dev dev; mount -t tmpfs -o size=4m run run; mount --bind ${directory} mnt
-    mkdir run/old; pivot_root . run/old; umount --lazy /run/old
-    exec env -i OPENEBS_IMAGE=${reference} perl -I/usr/local/lib/openebs -MCephClient -e 'umask 077; Role::set_spec_dir("/mnt"); CephClient->new->run'`;
-  const unshare = ['unshare', '--fork', '--kill-child', '--mount', '--pid', 'sh', '-ec', script];
-  const role = spawn('setpriv', ['--pdeathsig', 'KILL', 'nsenter', `--net=${network}`, ...unshare], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  const ended = once(role, 'exit');
-  // It logs its first line when it listens.
-  await Promise.race([once(role.stdout, 'data'), ended]);
+  const role = await startLocalRole(network, directory, 'ceph');
   const nothing = () => Promise.resolve(undefined as never);
   const yes = () => Promise.resolve(true);
   const client = createCeph({
@@ -77,10 +119,9 @@ export async function startLocalCeph(
   });
   return {
     ...client,
-    pid: role.pid!,
+    pid: role.pid,
     async close() {
-      role.kill('SIGKILL');
-      await ended;
+      await role.kill();
       rmSync(root, { recursive: true, force: true });
     },
   };

@@ -2,8 +2,7 @@
 # Unpacks a Consul agent for tests, from the last Debian release that had a package of it.
 # usage: consul.sh TREE   (as root, in Debian; see plugin/lib.sh in_debian)
 #
-# apt uses its own folders here, so the machine's package lists and sources stay unchanged, but it uses the machine's proxies.
-# It checks the signature of the release. The checksum below ensures that the package is the one that the tests expect.
+# The checksum below ensures that the package is the one that the tests expect.
 set -eu
 tree=$1
 version=1.8.7+dfsg1-2+b3
@@ -13,23 +12,8 @@ arm64) sum=7318cfa77a7ba6f71dd096e44353279de246ffc6561216ace42353685dcf8255 ;;
 *) echo "error: plugin/build/base/consul.sh has no checksum of consul for $(dpkg --print-architecture)" >&2; exit 1 ;;
 esac
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-# Lets apt's own user (_apt) read this folder, in case apt downloads as that user.
-chmod 755 "$work"
-mkdir -p "$work/lists/partial" "$work/cache/archives/partial"
-: >"$work/status"
-keys=/usr/share/keyrings/debian-archive-keyring.gpg
-echo "deb [signed-by=$keys] http://deb.debian.org/debian bullseye main" >"$work/sources.list"
-
-own_apt() {
-    apt-get -q -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null \
-        -o Dir::State::Lists="$work/lists" -o Dir::State::Status="$work/status" -o Dir::Cache="$work/cache" \
-        -o Acquire::Languages=none -o Acquire::Retries=3 -o Acquire::Check-Valid-Until=false \
-        -o Acquire::http::Timeout=20 \
-        -o APT::Sandbox::User=root -o APT::Update::Error-Mode=any "$@"
-}
-own_apt update
+suite=bullseye
+. "$(dirname "$0")/own-apt.sh"
 (cd "$work" && own_apt download "consul=$version")
 package=$(ls "$work"/consul_*.deb)
 echo "$sum  $package" | sha256sum --check --quiet
