@@ -3,6 +3,7 @@
  * snapshots, and those that rollbacks have kept, are never deleted here.
  */
 import type { Ctx } from '../context.js';
+import { dataBytesOf } from '../dataplane/store/snapshots.js';
 import { AppError, hasCode } from '../errors.js';
 import { copiesKeptForDrops } from '../lib/sharp-drops.js';
 import type { ProjectDeps } from './deps.js';
@@ -131,7 +132,7 @@ async function irreplaceableFor(
   const parts = record === null ? [] : await check.snapshotsOf(record.name);
   const copies = all.flatMap((manifest) => {
     const part = parts.find((snapshot) => isPartOf(manifest, snapshot));
-    return part ? { manifest, bytes: part.allocatedBytes } : [];
+    return part ? { manifest, bytes: dataBytesOf(part) } : [];
   });
   const found = [...copiesKeptForDrops(copies, ({ bytes }) => bytes)].map(
     ({ manifest }): [Manifest, string] => [manifest, `volume ${volume.name} has shrunk sharply at that time`],

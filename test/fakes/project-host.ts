@@ -255,7 +255,8 @@ export class ProjectHost {
                 kind,
                 operation: id,
                 exchangedWith,
-                allocatedBytes: this.usedBytes,
+                allocatedBytes: 2 ** 30,
+                dataBytes: this.usedBytes,
               });
               const others = all.filter((one) => one.snapshot.name !== exchangedWith?.name);
               this.snapshots.set(volume, [...others, { snapshot, content: this.contents.get(volume)! }]);

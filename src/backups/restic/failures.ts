@@ -141,7 +141,7 @@ function wordsFor(attempt: Attempt): Record<RepositoryProblem, readonly [cause: 
     damaged: ['is damaged', `run "docker openebs backup repo repair ${repository.name}"`],
     'append-only': [
       'does not let this cluster delete backups',
-      'run "restic forget --prune" with a login that may delete',
+      'with a login that may delete, run "restic forget --prune" and the IDs of the backups that you give up ("docker openebs backup ls")',
     ],
     missing: [
       `is not at ${repository.url} for host ${host}`,
