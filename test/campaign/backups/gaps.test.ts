@@ -67,14 +67,14 @@ test('sparse files fit into their volume again, and one that is too small gets t
     for at in $(seq 0 64 32767); do dd if=block of=disks/vm bs=4096 seek=$at conv=notrunc 2>/dev/null; done
     ln disks/vm link; chown 7:8 disks/vm; chmod 640 disks/vm; head -c 24M /dev/urandom > dense`,
   );
-  const describe = 'cd /data; md5sum disks/vm dense; stat -c "%n %a %u %g %h %s %Y" disks disks/vm link';
+  const describe = 'cd /data; sha256sum disks/vm dense; stat -c "%n %a %u %g %h %s %Y" disks disks/vm link';
   const saved = await runOn(host, 'sparse', describe);
   await openebsOk(host, 'backup create sparse --yes');
   await openebsOk(host, 'backup restore sparse --as sparse-copy');
   await openebsOk(host, 'backup restore sparse');
   await openebsOk(host, 'backup restore sparse --path disks');
   for (const volume of ['sparse', 'sparse-copy']) {
-    expect(await runOn(host, volume, 'cd /data; md5sum disks/vm dense')).toBe(
+    expect(await runOn(host, volume, 'cd /data; sha256sum disks/vm dense')).toBe(
       saved.split('\n', 2).join('\n'),
     );
     expect(Number(await runOn(host, volume, 'du -k /data/disks/vm | cut -f1'))).toBeLessThan(4096);
@@ -130,7 +130,7 @@ test('a schedule notices a lost pack, a restore says "damaged", and the advice r
   const before = await packs();
   await openebsOk(host, 'backup create packed --yes');
   await repository.run(`rm ${(await packs()).split('\n').find((pack) => !before.includes(pack))!}`);
-  const kept = await runOn(host, 'packed', 'cd /data; rm timeout-1; cat * | md5sum');
+  const kept = await runOn(host, 'packed', 'cd /data; rm timeout-1; cat * | sha256sum');
   await openebsOk(host, 'volume update packed -o backup=daily:1');
   const isReported = async () =>
     (await openebs(host, 'status')).stdout.includes('repository main is damaged');
@@ -144,7 +144,7 @@ test('a schedule notices a lost pack, a restore says "damaged", and the advice r
   ).toHaveLength(1);
   expect(await isReported()).toBe(false);
   await openebsOk(host, 'backup restore packed --as healed');
-  expect(await runOn(host, 'healed', 'cd /data; cat * | md5sum')).toBe(kept);
+  expect(await runOn(host, 'healed', 'cd /data; cat * | sha256sum')).toBe(kept);
   await openebsOk(host, 'backup release packed');
 });
 
