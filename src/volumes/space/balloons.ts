@@ -83,8 +83,11 @@ const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
  * of another host show only when they leave its memory.
  */
 const LEAST_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
-/** The balloon of another host changes later, because its size goes through shared state. */
-const REMOTE_DELAY_FACTOR = 2;
+/**
+ * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a balloon take seconds. The balloon
+ * of another host changes even later, because its size goes through shared state.
+ */
+const LEAD = { local: 2, remote: 3 };
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
 const MIN_TOLERANCE_BYTES = 2 ** 20;
@@ -109,7 +112,7 @@ export class Balloons {
   readonly #turns = new KeyedMutex();
   readonly #returning = new ReturningSpace();
   /** By volume ID. */
-  readonly #writes = new RecentWrites(RESIZE_MS);
+  readonly #writes = new RecentWrites(2 * RESIZE_MS);
   #timer: NodeJS.Timeout | undefined;
   /** The context of `start`. Checks cannot use the context of a call, because that ends with the call. */
   #life: Ctx | null = null;
@@ -275,9 +278,12 @@ export class Balloons {
   /** The free space of the disk does not show writes that are still in memory, nor that a writer has stopped. */
   async #haveWritersChanged(diskId: string, pool: string): Promise<boolean> {
     const plan = this.#plans.get(diskId);
-    if (plan?.hasBalloons !== true || !this.#hasTrash()) return false;
+    if (plan?.hasBalloons !== true || (!this.#hasTrash() && plan.urgentBytes === 0)) return false;
     const { volumes } = await this.#measureDisk(pool);
-    return Math.abs(urgentBytesOf(volumes) - plan.urgentBytes) >= plan.toleranceBytes;
+    const urgentBytes = urgentBytesOf(volumes);
+    // A slow resize may have kept a writer from getting its share.
+    if (!plan.isComplete && urgentBytes >= plan.toleranceBytes) return true;
+    return Math.abs(urgentBytes - plan.urgentBytes) >= plan.toleranceBytes;
   }
 
   /** Returns how long the next check can wait, in milliseconds: until then, the disk cannot fill up. */
@@ -399,14 +405,14 @@ export class Balloons {
       // Its file system cannot be measured from here. What is allocated contains all that it has written.
       const free = Math.max(0, sizeBytes - idle - allocated - balloon);
       const claim = volumeSpace({ free, balloon, used: 0 }, file, sizeBytes);
-      const urgent = REMOTE_DELAY_FACTOR * recentBytes(idle + allocated);
+      const urgent = LEAD.remote * recentBytes(idle + allocated);
       return { ...claim, id, name, urgent, isMountedHere: false, isReturning: false };
     }
     const claim = volumeSpace(space, file, sizeBytes);
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
     // The volume can write to these blocks again without taking more space from the disk.
     const free = Math.max(0, space.free - returning);
-    const urgent = recentBytes(space.used);
+    const urgent = LEAD.local * recentBytes(space.used);
     return { ...claim, free, id, name, urgent, isMountedHere: true, isReturning: returning > 0 };
   }
 

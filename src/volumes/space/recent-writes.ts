@@ -1,7 +1,7 @@
 /** Finds out from repeated measurements whether somebody is filling a volume or a disk now, and how fast. */
 
-/** The trash gives space back this long before a writer runs out of it. A purge and the resize of a balloon take less. */
-const WINDOW_MS = 1500;
+/** Writes of this time count as recent. */
+const WINDOW_MS = 3000;
 /** Also if they are older than the window: a busy host, or a Ceph pool, is measured less often. */
 const MIN_SAMPLES = 3;
 

@@ -221,13 +221,13 @@ describe('a disk with a trash', () => {
       const writer = put('writer', node);
       for (let index = 0; index < 9; index++) put(`idle-${String(index)}`, 'host');
       await startWith(6 * GIB);
-      expect(await write(writer, 3 * GIB, 400 * MIB)).toBe(3 * GIB);
+      expect(await write(writer, 2 * GIB, 300 * MIB)).toBe(2 * GIB);
       expect(trash).toHaveLength(1);
       await vi.advanceTimersByTimeAsync(6000);
       await applyRemoteSizes();
       // The writer has stopped, so it has no more than the others.
-      expect(freeIn(writer)).toBeLessThanOrEqual((3 * GIB) / 10);
-      expect(promised()).toBeLessThanOrEqual(3 * GIB);
+      expect(freeIn(writer)).toBeLessThanOrEqual((4 * GIB) / 10);
+      expect(promised()).toBeLessThanOrEqual(4 * GIB);
     },
   );
 
