@@ -294,8 +294,12 @@ export class RbdPool {
     throw new AppError('in_use', text);
   }
 
-  /** Returns the first bytes of an image; `length` is a multiple of 16. `rbd` can only export all of them. */
+  /**
+   * Returns the first bytes of an image; `length` is a multiple of 16. `rbd` can only export all of them.
+   * @throws `no_space` in a full pool: QEMU watches each image that it opens, and Ceph counts that as a write
+   */
   async readHead(image: string, length: number): Promise<Buffer> {
+    await this.rejectIfFull();
     const file = `rbd:${this.spec(image)}:id=${this.record.user}`;
     const command = ['qemu-io', '-r', '-f', 'raw', '-c', `read -v 0 ${String(length)}`, file];
     const result = await this.#ceph.run(this.ctx, this.record, command);

@@ -61,6 +61,7 @@ it.each(
     'the removal of a snapshot': () => snapshots.delete(ctx, replica, 'old'),
     'a snapshot': () => snapshots.estimate(ctx, replica),
     'a rollback': () => snapshots.prepareRollBack(ctx, replica, 'old'),
+    'the first read of a resize': () => pools.open('ceph').readHead(IMAGE, 16),
     'the way into the trash': () => new RbdTrash(pools).put(replica, ''),
   }),
 )('refuses %s before Ceph has got it, and names the remedy', async (_what, work) => {
