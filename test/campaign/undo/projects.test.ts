@@ -324,6 +324,7 @@ it('sets a new volume aside, and each way back that it prints returns to the new
       `docker ps -a --filter label=openebs.role=target --format '{{.Label "openebs.volume"}}'`,
     );
     expect(labels.split('\n').toSorted()).toEqual(['shop_data', aside]);
+    return true;
   });
   await inService('db', 'echo later > /data/word');
   const back = await shop.run(advised(said, 'docker openebs project rollback shop before'));
@@ -353,6 +354,7 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   disarm(host);
   await waitFor('the rollback has ended', async () => {
     expect(await shop.run('docker openebs operation ls')).toMatch(/project rollback .* failed .*\.env/);
+    return true;
   });
   await inService('db', 'echo since > /data/word');
   const status = await shop.try('docker openebs status');
