@@ -13,6 +13,8 @@ export interface ResticUnderTest {
   /** Replaces all files of the volume. Each gets the same time. */
   write(files: FakeFiles): void;
   read(): FakeFiles;
+  /** Lets the repository lose what the last backup has added. */
+  damageLastBackup(): void;
 }
 
 const FILES = { '/top': 'one', '/logs/a': 'two', '/logs/old/b': 'three', '/logs*/c': 'four' };
@@ -103,6 +105,17 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
         { path: '/logs/old', type: 'dir', sizeBytes: 0 },
         { path: '/top', type: 'file', sizeBytes: 3 },
       ]);
+    });
+
+    it('finds lost data also with its cache, names the damaged backup, and deletes none', async () => {
+      const [intact, damaged] = [await backUp(FILES), await backUp({ '/top': 'newer' })];
+      const check = () => restic.check(ctx, repository, { readsData: false, usesCache: true, locks: false });
+      world.damageLastBackup();
+      await expect(check()).rejects.toMatchObject({ problem: 'damaged' });
+      expect(await restic.repair(ctx, repository)).toEqual([damaged.id.slice(0, 8)]);
+      expect(await listIds()).toEqual([intact.id, damaged.id]);
+      await restic.forget(ctx, repository, [damaged.id.slice(0, 8)]);
+      await check();
     });
 
     it('removes only the backups that it is given, and a prune leaves the others complete', async () => {

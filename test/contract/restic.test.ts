@@ -11,6 +11,7 @@ describeRestic('in memory', ctx, () => {
     repository: fakeRepository(),
     dataDirectory,
     write: (files) => restic.directories.set(dataDirectory, files),
+    damageLastBackup: () => restic.damaged.add(restic.stored.at(-1)!.backup.id),
     read: () => restic.directories.get(dataDirectory) ?? {},
   });
 });

@@ -28,11 +28,17 @@ async function startRestic(): Promise<ResticUnderTest> {
   fs.mkdirSync(access.url);
   await setup.create(ctx, access);
   const dataDirectory = join(folder, 'data');
+  const listPacks = () => fs.globSync(join(access.url, 'data/*/*'));
+  let earlierPacks: string[] = [];
   return {
     restic,
     repository: { ...access, id: await setup.identify(ctx, access) },
     dataDirectory,
+    damageLastBackup() {
+      for (const pack of listPacks()) if (!earlierPacks.includes(pack)) fs.rmSync(pack);
+    },
     write(files) {
+      earlierPacks = listPacks();
       fs.rmSync(dataDirectory, { recursive: true, force: true });
       fs.mkdirSync(dataDirectory);
       for (const [path, content] of Object.entries(files)) {
