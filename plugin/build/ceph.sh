@@ -35,9 +35,9 @@ try_role_files() {
     out=$(chroot "$tree" env CEPH_CONF=/missing $scripts/openebs-ceph-mon '{}' 2>&1) || true
     case $out in *'cannot read the configuration'*) ;; *) die "openebs-ceph-mon does not work with the image's librados: $out" ;; esac
     # shellcheck disable=SC2013 # one word per function
-    for function in $(sed -n 's/^#define .* "\(_Z.*\)"$/\1/p' "$top/plugin/roles/namespace.c"); do
+    for function in $(sed -n 's/^#define .* "\(_Z.*\)"$/\1/p' "$top/plugin/roles/full.c"); do
         grep -qF "$function" "$tree"/usr/lib/*/librbd.so.1 "$tree"/usr/lib/*/librados.so.2 ||
-            die "the image's librbd and librados lack $function, which namespace.c needs"
+            die "the image's librbd and librados lack $function, which full.c needs"
     done
     rm "$tree/dev/null" "$tree/dev/urandom"
 }

@@ -55,7 +55,7 @@ sub serve {
 sub become_program {
     my ($job, $output, $errors) = @_;
     local %ENV = (%ENV, %{ $job->{environment} // {} }, PATH => "$PROGRAMS:/usr/bin:/usr/sbin");
-    local $ENV{LD_PRELOAD} = "$PROGRAMS/libopenebs-namespace.so";
+    local $ENV{LD_PRELOAD} = "$PROGRAMS/libopenebs-full.so";
     local $SIG{PIPE} = 'DEFAULT';
     open STDOUT, '>&', $output and open STDERR, '>&', $errors and open STDIN, '<', 'input' or exit $CANNOT_RUN;
     my @command = @{ $job->{command} };

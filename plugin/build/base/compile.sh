@@ -11,7 +11,7 @@ with_devices
 rm -rf "$output"
 mkdir -p "$output"
 cp "$sources/preload.h" "$sources/login.h" "$tree/tmp/"
-for name in trim space reconnect login writer lock queue reopen namespace; do
+for name in trim space reconnect login writer lock queue reopen full; do
     cp "$sources/$name.c" "$tree/tmp/$name.c"
     chroot "$tree" gcc -O2 -Wall -Wextra -Werror -shared -fPIC -o "/tmp/libopenebs-$name.so" "/tmp/$name.c"
     mv "$tree/tmp/libopenebs-$name.so" "$output/"

@@ -65,7 +65,7 @@ export interface Snapshots {
   /**
    * True if `rollBack` can exchange the data with this snapshot instead of copying it, which needs no space (`exchangedWith`). False
    * in a pool that shares blocks.
-   * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged
+   * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged. In a full Ceph, `no_space`
    */
   canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean>;
   /**

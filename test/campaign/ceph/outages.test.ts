@@ -103,12 +103,12 @@ it.each([
     expect((await openebs(two, `volume rm ${removed}`)).stderr).toContain(`volume rm --now ${removed}`);
     await openebsOk(two, `snapshot rm ${idle}@old`);
     for (const volume of [idle, removed]) await openebsOk(two, `volume rm --now ${volume}`);
-    expect(await ceph.rbd('ls', '--namespace', POOL.namespace)).toBe(
-      `openebs-${(await statusOf(one, 'db')).id}`,
-    );
 
     await ceph.ceph('osd', ...remedy.replace('SIZE', '10G').split(' '));
     expect(await resultOfWrite()).toBe('0');
+    expect(await ceph.rbd('ls', '--namespace', POOL.namespace)).toBe(
+      `openebs-${(await statusOf(one, 'db')).id}`,
+    );
     // A refused removal must not happen later.
     expect(await namesOfSnapshots('db')).toEqual(['old']);
     await openebsOk(two, 'snapshot rm db@old');

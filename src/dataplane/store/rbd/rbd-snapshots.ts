@@ -152,8 +152,10 @@ export class RbdSnapshots implements Snapshots {
     await unlessAbsent(pool.snap('rm', image, found.rbdName));
   }
 
-  canExchange(): Promise<boolean> {
-    return Promise.resolve(false);
+  /** The first question of a rollback. So a full pool is refused here, with the remedies that work in Ceph. */
+  async canExchange(ctx: Ctx, { pool }: ReplicaKey): Promise<boolean> {
+    await this.#parts.pools.open(pool, ctx).rejectIfFull();
+    return false;
   }
 
   /** Ceph rolls back in place, so there is nothing to build. But if it becomes full meanwhile, all its writers wait. */
@@ -162,7 +164,7 @@ export class RbdSnapshots implements Snapshots {
     const pool = pools.open(replica.pool, ctx);
     this.#prepared.delete(replica.volumeId);
     const { snapshot } = requireSnapshot((await findSnapshots(pool, replica)).snapshots, name);
-    await Promise.all([pool.requireOwned(), pool.rejectIfFull(), pools.requireSpace(pool.name)]);
+    await Promise.all([pool.requireOwned(), pools.requireSpace(pool.name)]);
     const disk = await pools.diskOf(pool.name);
     const others = [...this.#prepared.values()].filter((one) => one.disk === disk.id);
     const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);
