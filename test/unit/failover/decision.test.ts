@@ -38,7 +38,7 @@ beforeEach(async () => {
 });
 
 /** Returns true if this host has the project afterwards. */
-async function takes(): Promise<boolean> {
+async function takes(diskProblem: string | null = null): Promise<boolean> {
   const { cache, state } = host;
   const engine = new FakeProjectEngine();
   engine.images.set('image', {});
@@ -46,7 +46,7 @@ async function takes(): Promise<boolean> {
   const failovers = new FailoverRecords(state, cache);
   const deps = stub<TakeoverDeps>({
     cache,
-    disks: stub<TakeoverDeps['disks']>({ problem: () => null }),
+    disks: stub<TakeoverDeps['disks']>({ problem: () => diskProblem }),
     engine,
     failovers,
     node: 'one',
@@ -76,6 +76,10 @@ it.each<[string, Writes]>([
 ])('takes nothing if %s comes first', async (_what, records) => {
   host.race(records);
   expect(await takes()).toBe(false);
+});
+
+it('takes nothing while its own disk fails', async () => {
+  expect(await takes('the disk fails')).toBe(false);
 });
 
 it('takes nothing while its own heartbeat is missing', async () => {

@@ -95,6 +95,13 @@ it('sends nothing to a host that was removed', async () => {
   expect(sent).toEqual([]);
 });
 
+it('does not switch to a host that was removed after the last pass', async () => {
+  await departures.copyLast(ctx, departure);
+  await host.write({ [keys.node('two')]: null });
+  await expect(departures.switchOver(ctx, departure)).rejects.toThrow('was removed from the cluster');
+  expect(await placeOfVolume()).toBe('one');
+});
+
 it('sends nothing while another host has the ID of this one', async () => {
   host.duplicate.host = 'clone';
   await expect(departures.copyLast(ctx, departure)).rejects.toMatchObject({ code: 'conflict' });

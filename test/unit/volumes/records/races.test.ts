@@ -32,6 +32,7 @@ const RIVALS = {
   'an exclusive hold': volumeIs({ reservation: reservation('other', 'exclusive') }),
   'a removal': volumeIs({ status: 'removing' }),
   'the end of its creation': volumeIs({ status: 'ready' }),
+  'a volume with its new name': { [keys.volume('renamed')]: '{}' },
   'a teardown': { [keys.teardown]: '{}' },
   'the heartbeat of its user': { [keys.alive('two')]: '{}' },
   'the heartbeat of its host': { [keys.alive('lost')]: '{}' },
@@ -68,6 +69,11 @@ const WRITES: readonly Write[] = [
     title: 'the switch of a move',
     write: (records) => records.relocate(ctx, DB, null, (now) => ({ ...now, replicas: onLostHost })),
     losesTo: ['another volume with its name'],
+  },
+  {
+    title: 'a rename',
+    write: (records) => records.rename(ctx, DB, 'renamed'),
+    losesTo: ['an attachment', 'an exclusive hold', 'a removal', 'a volume with its new name'],
   },
   {
     title: 'an exclusive hold',

@@ -75,6 +75,12 @@ describe('data with a note of arrival', () => {
     expect(await host.volume()).toMatchObject(isCorrected ? replica('one', 2) : change);
   });
 
+  it('corrects nothing if the note is that of another host', async () => {
+    host.world.arrivals.set(ID, { node: 'three', generation: 2 });
+    await host.write(volumeIs(replica('two', 1)));
+    expect(await reclaim()).toBe(false);
+  });
+
   it('yields to a later generation that another host records first', async () => {
     await host.write(volumeIs(replica('two', 1)));
     host.race(volumeIs(replica('three', 3)));
