@@ -56,6 +56,8 @@ export interface World extends StoreWorld, FreezeWorld {
   readonly shutDownDevices: Set<string>;
   /** Mountpoints whose mount was interrupted before the data directory was created. */
   readonly unprepared: Set<string>;
+  /** Mountpoints whose data directory is open. */
+  readonly heldData: Set<string>;
   /** Volume ids whose device is stopping and waits for its last user. */
   readonly draining: Set<string>;
   /** Direct devices that no longer reach their files. */
@@ -125,6 +127,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     silent: new Set(),
     removedByHand: new Set(),
     unprepared: new Set(),
+    heldData: new Set(),
     frozen: new Map(),
   };
   if (hosting) {
@@ -342,6 +345,11 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       const device = world.mounts.get(mountpoint) ?? dead?.device;
       if (device !== undefined) world.shutDownDevices.add(device);
       return Promise.resolve();
+    },
+    holdData: (mountpoint) => {
+      world.heldData.add(mountpoint);
+      const release = () => Promise.resolve(void world.heldData.delete(mountpoint));
+      return Promise.resolve({ [Symbol.asyncDispose]: release });
     },
     isEmpty: () => Promise.resolve(false),
     restoreOwner: () => Promise.resolve(),

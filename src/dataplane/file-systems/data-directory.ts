@@ -5,7 +5,7 @@
  * databases that require an empty directory fail there, and Docker does not copy the image's files into the volume.
  */
 import { constants } from 'node:fs';
-import { lstat, mkdir, open, opendir, rename } from 'node:fs/promises';
+import { type FileHandle, lstat, mkdir, open, opendir, rename } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
@@ -62,13 +62,21 @@ export async function isEmptyDirectory(directory: string): Promise<boolean> {
   }
 }
 
-async function setOwner(directory: string, { uid, gid, mode }: RootOwner): Promise<void> {
-  const handle = await open(directory, DIRECTORY).catch((reason: unknown) => {
+/**
+ * Opens `data`, or the directory that will get this name.
+ * @throws `conflict` for a link
+ */
+export function openData(directory: string): Promise<FileHandle> {
+  return open(directory, DIRECTORY).catch((reason: unknown) => {
     const { code = '' } = reason as NodeJS.ErrnoException;
     throw ['ENOTDIR', 'ELOOP'].includes(code)
       ? notADirectory(directory, reason)
       : AppError.from(reason, 'unavailable', `cannot open ${directory}`);
   });
+}
+
+async function setOwner(directory: string, { uid, gid, mode }: RootOwner): Promise<void> {
+  const handle = await openData(directory);
   try {
     await handle.chown(uid, gid);
     await handle.chmod(mode);

@@ -24,6 +24,7 @@ import {
   restoreOwner,
   hasData,
   makeData,
+  openData,
 } from './data-directory.js';
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
 import { awaitsGathering, gatherImportedFiles } from './imported-files.js';
@@ -70,6 +71,12 @@ export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
   readonly makeBeforeFirstMount: typeof makeBeforeFirstMount;
   /** Checks and mounts a file system, and creates the directory for containers if it is missing. */
   readonly mount: (ctx: Ctx, request: MountRequest) => Promise<void>;
+  /**
+   * Keeps the path of the directory for containers from leading elsewhere, until the result is disposed of. While the directory is
+   * open, its file system cannot be unmounted, and the kernel does not look its name up on the device again.
+   * @throws `conflict` for a link
+   */
+  readonly holdData: (mountpoint: string) => Promise<AsyncDisposable>;
   /** Returns true if the directory for containers has no files. */
   readonly isEmpty: (mountpoint: string) => Promise<boolean>;
   /** Applies `restoreOwner` to the directory for containers. */
@@ -119,6 +126,7 @@ export function createFileSystems(
       if (request.volume.fs === 'ext4') await check(ctx, request.device, request.beforeRepair);
       await mount(ctx, mounter, request, onHost);
     },
+    holdData,
     isEmpty: (mountpoint: string) =>
       onVolume(mountpoint, () => isEmptyDirectory(path.join(mountpoint, DATA_DIRECTORY))),
     async restoreOwner(mountpoint: string, given: RootOwner, isReplaced: () => Promise<boolean>) {
@@ -147,6 +155,17 @@ export function createFileSystems(
     measure,
     ...balloonRequests(mounter, locks),
   };
+}
+
+async function holdData(mountpoint: string): Promise<AsyncDisposable> {
+  const opening = openData(path.join(mountpoint, DATA_DIRECTORY));
+  try {
+    return await onVolume(mountpoint, () => opening);
+  } catch (reason) {
+    // It may still succeed after the time limit.
+    opening.then((handle) => handle.close()).catch(() => undefined);
+    throw reason;
+  }
 }
 
 function balloonRequests(
@@ -275,9 +294,15 @@ async function mount(
   await mounter.mount(ctx, { device, directory: mountpoint, type: volume.fs, options });
   const data = path.join(mountpoint, DATA_DIRECTORY);
   await failPoint('before data directory');
-  if (volume.importedImage !== undefined) await gatherImportedFiles(mountpoint);
-  // Later changes of the owner, by users of the volume, stay.
-  if (!(await hasData(data))) await makeData(data, { ...volume, ...(await onHost(volume)) });
+  try {
+    if (volume.importedImage !== undefined) await gatherImportedFiles(mountpoint);
+    // Later changes of the owner, by users of the volume, stay.
+    if (!(await hasData(data))) await makeData(data, { ...volume, ...(await onHost(volume)) });
+  } catch (reason) {
+    // `data` may be a link. Docker would follow it for a container that has got the path from an earlier mount.
+    await mounter.unmount(ctx, { device, directory: mountpoint }).catch(() => undefined);
+    throw reason;
+  }
   const hasBalloon = await makeBalloon(mountpoint).catch((err: unknown) => {
     ctx.log.warn(
       { err, mountpoint },

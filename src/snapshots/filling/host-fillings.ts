@@ -111,7 +111,9 @@ export class HostFillings implements Fillings {
     const mountpoint = paths.mountpoint(volume.id);
     const onHost = hostPathOf(mountpoint);
     if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
-    const result = await work(path.join(onHost, DATA_DIRECTORY));
+    // The engine follows links in the path of each job, and another host can replace the file system between two jobs.
+    const data = await fileSystems.holdData(mountpoint);
+    const result = await work(path.join(onHost, DATA_DIRECTORY)).finally(() => data[Symbol.asyncDispose]());
     await fileSystems.flush(ctx, mountpoint);
     if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
       const text = `the file system of volume ${volume.name} has failed during the ${filling.kind}: check whether its pool is full`;

@@ -273,6 +273,18 @@ describe('a volume that exists', () => {
     expect(await cluster.operations()).toHaveLength(1);
   });
 
+  it('has its data directory open while jobs get that path, so that no link can take its place', async () => {
+    const cluster = await startWithVolume();
+    const { heldData } = cluster.hosts.two.plane.world;
+    const release = holdDownloads(cluster);
+    const restoring = cluster.restore('db');
+    await vi.waitUntil(() => downloads(cluster) === 1, PATIENCE);
+    expect(heldData.size).toBe(1);
+    release();
+    await restoring;
+    expect(heldData.size).toBe(0);
+  });
+
   it.each<FailPoint>([
     'before restore downloads',
     'after restore: restoring the files',

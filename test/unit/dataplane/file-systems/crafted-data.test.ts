@@ -1,0 +1,57 @@
+/** Another host can craft a file system whose directory `data` is a link to a directory of this host. */
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
+import type { Mounter } from '../../../../src/dataplane/mounts/mounter.js';
+import { attempt } from '../../../../src/lib/attempt.js';
+import { defaultOptions } from '../../../fakes/volume.js';
+import { ctx } from '../../../fakes/volume-host.js';
+
+let mountpoint: string;
+const unmount = vi.fn<Mounter['unmount']>(() => Promise.resolve());
+const mount: Mounter['mount'] = () => Promise.resolve();
+const fileSystems = createFileSystems({ mount, unmount } as Partial<Mounter> as Mounter);
+
+beforeEach(() => {
+  mountpoint = realpathSync(mkdtempSync(join(tmpdir(), 'crafted-')));
+});
+
+afterEach(() => {
+  rmSync(mountpoint, { recursive: true });
+});
+
+const openFiles = () =>
+  readdirSync('/proc/self/fd').map((number) => attempt(() => readlinkSync(`/proc/self/fd/${number}`)));
+
+it('a file system with such a link does not stay mounted', async () => {
+  symlinkSync(tmpdir(), join(mountpoint, 'data'));
+  const volume = { ...defaultOptions, fs: 'xfs' } as const;
+  await expect(fileSystems.mount(ctx, { device: '/dev/loop9', mountpoint, volume })).rejects.toThrow(
+    'is not a directory',
+  );
+  expect(unmount).toHaveBeenCalledWith(ctx, { device: '/dev/loop9', directory: mountpoint });
+});
+
+it('jobs do not get such a link', async () => {
+  symlinkSync(tmpdir(), join(mountpoint, 'data'));
+  await expect(fileSystems.holdData(mountpoint)).rejects.toMatchObject({ code: 'conflict' });
+});
+
+it('the directory stays open for jobs until their end', async () => {
+  const data = join(mountpoint, 'data');
+  mkdirSync(data);
+  const held = await fileSystems.holdData(mountpoint);
+  expect(openFiles()).toContain(data);
+  await held[Symbol.asyncDispose]();
+  expect(openFiles()).not.toContain(data);
+});
