@@ -8,6 +8,7 @@
  */
 import type { BuiltInName } from '../../config/values.js';
 import { AppError, hasCode } from '../../errors.js';
+import { asObject, parseJson } from '../../lib/json.js';
 import { sleepToBeat } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../state/keys.js';
@@ -283,10 +284,12 @@ export class PolicyLibrary {
    * Starts the instance, or replaces the running one. Returns false if it runs already with this policy and configuration.
    * @throws AppError `invalid_argument` if the policy or the configuration is invalid
    */
-  #startInstance(name: string, { text, from }: FoundText): boolean {
+  #startInstance(name: string, found: FoundText): boolean {
+    const { text, from } = found;
     const [nameOfPolicy = '', instance = ''] = name.split('/');
     const policy = this.#policyOf(name);
     if (typeof policy === 'string') throw unusablePolicyError(nameOfPolicy, policy);
+    if (found === this.#instancesInState.get(name)) rejectLocalOptions(policy, name, text);
     const before = this.#running.get(name);
     const isChanged = before?.policy !== policy || before.text !== text;
     if (isChanged) {
@@ -311,6 +314,16 @@ export class PolicyLibrary {
       if (!problems.has(name)) log.info({ policy: name }, 'policy problem resolved');
     this.#problems = problems;
   }
+}
+
+function rejectLocalOptions({ localOptions = [] }: PolicyDefinition, instance: string, text: string): void {
+  const given = asObject(parseJson(text));
+  const option = localOptions.find((one) => given[one] === true);
+  if (option === undefined) return;
+  throw new AppError(
+    'invalid_argument',
+    `etcd cannot set the option "${option}", because it lets commands run on this host: write the configuration to ${instance}.json in the directory of policies of each host`,
+  );
 }
 
 function unusablePolicyError(name: string, why: 'invalid' | 'missing'): AppError {

@@ -266,6 +266,8 @@ export interface PolicyDefinition<Config = unknown> {
   readonly config: z.ZodType<Config>;
   /** False: one instance of the policy runs without a configuration file. */
   readonly takesConfig?: boolean;
+  /** The options that let commands run on this host. Shared state cannot turn them on, because other hosts write it. */
+  readonly localOptions?: readonly string[];
   readonly merge?: MergeRule;
   readonly overwrite?: boolean;
   readonly maxKeys?: number;

@@ -89,7 +89,7 @@ const config = z.strictObject({
     .boolean()
     .default(false)
     .describe(
-      'let containers choose commands that the Consul agent runs as checks (`SERVICE_CHECK_SCRIPT`, `SERVICE_CHECK_CMD`)',
+      'let containers choose commands that the Consul agent runs as checks (`SERVICE_CHECK_SCRIPT`, `SERVICE_CHECK_CMD`); etcd cannot set it',
     ),
   compatible: z
     .boolean()
@@ -105,6 +105,7 @@ export type ServicesConfig = z.infer<typeof config>;
 export const services: PolicyDefinition<ServicesConfig> = {
   name: 'services',
   config,
+  localOptions: ['scripts'],
   functions: {
     container: entriesOf,
   },

@@ -410,3 +410,17 @@ describe('the library of policies', () => {
     });
   });
 });
+
+it('lets only a file of this host allow commands as checks', async () => {
+  const config = { layout: 'consul', scripts: true, ip: '$(touch /etc/cron.d/forged)' };
+  await put('services/forged', config);
+  await put('services/plain', { layout: 'consul', scripts: false });
+  await write('services/own.json', config);
+  await start();
+  expect(names()).toEqual(['services/own', 'services/plain']);
+  expect(library.status().at(-1)?.problem).toMatch(/cannot set the option "scripts".* services\/forged.json/);
+  await write('services/forged.json', config);
+  await eventually(() => {
+    expect(names()).toContain('services/forged');
+  });
+});
