@@ -43,6 +43,11 @@ export function buildBackups(ctx: Ctx, { cluster, host }: BackupParts, events: O
     hostName: () => records.nodeName(node),
   });
   const repositories = createRepositories(state, cache);
+  // Earlier versions had no such list. On a single host, nobody else can have written the records.
+  const ownUrls = cluster.isAlone ? repositories.known().map(({ url }) => url) : [];
+  directories.initialize(ownUrls).catch((err: unknown) => {
+    ctx.log.warn({ err }, 'cannot create the list of directories that are allowed as repositories');
+  });
   const catalog = createCatalog(ctx, { node, link, restic, repositories });
   const service = new RepositoryService({
     node,

@@ -1,6 +1,6 @@
 /** Decides which directories of this host may be repositories. Any host can write the record of a repository, so its path is only a request. */
 import { readFile } from 'node:fs/promises';
-import { unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { exists, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { forShell } from '../../lib/text.js';
 import type { Attempt } from './failures.js';
@@ -13,7 +13,7 @@ const NEVER = new AbortController().signal;
 export class AllowedDirectories {
   readonly #file: string;
   readonly #allowsAll: boolean;
-  readonly #writes = new KeyedMutex();
+  readonly #turns = new KeyedMutex();
 
   /**
    * @param file has one directory on each line. Users may edit it
@@ -24,11 +24,23 @@ export class AllowedDirectories {
     this.#allowsAll = allowsAll;
   }
 
+  /**
+   * Creates the file unless it exists. Call it at each start, so that only the first one counts.
+   * @param urls of the repositories that are known to come from root on this host
+   */
+  initialize(urls: readonly string[]): Promise<void> {
+    return this.#turns.run('', NEVER, async () => {
+      if (await exists(this.#file)) return;
+      const directories = urls.map(parseLocation).filter((one) => one.kind === 'directory');
+      await writeFileAtomic(this.#file, directories.map(({ path }) => `${path}\n`).join(''));
+    });
+  }
+
   /** Call it only with a URL from the admin socket, never with one from a record. */
   async allow(url: string): Promise<void> {
     const location = parseLocation(url);
     if (location.kind !== 'directory') return;
-    await this.#writes.run('', NEVER, async () => {
+    await this.#turns.run('', NEVER, async () => {
       const allowed = await this.#read();
       if (allowed.includes(location.path)) return;
       await writeFileAtomic(this.#file, `${[...allowed, location.path].join('\n')}\n`);
@@ -39,7 +51,7 @@ export class AllowedDirectories {
   async rejectUnlessAllowed({ host, repository: { name, url } }: Attempt): Promise<void> {
     const location = parseLocation(url);
     if (location.kind !== 'directory' || this.#allowsAll) return;
-    if ((await this.#read()).includes(location.path)) return;
+    if ((await this.#turns.run('', NEVER, () => this.#read())).includes(location.path)) return;
     const directory = forShell(location.path);
     throw new RepositoryError(
       'missing',

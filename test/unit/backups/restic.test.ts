@@ -133,6 +133,22 @@ describe('a directory that root on this host has not named', () => {
     expect((await restic.backup(ctx, other, request)).id).toBe(ID);
   });
 
+  it('comes from the records only at the first start', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'allowed-'));
+    onTestFinished(() => {
+      rmSync(folder, { recursive: true });
+    });
+    const startWith = (file: string, url: string, known: string[]) => {
+      const started = new AllowedDirectories(join(folder, file), false);
+      void started.initialize(known);
+      return started.rejectUnlessAllowed({ host: 'web1', repository: { ...repository, url } });
+    };
+    await startWith('upgraded', '/mnt/nas', ['s3:https://host/bucket', '/mnt/nas/']);
+    await expect(startWith('new', '/etc', [])).rejects.toThrow('has not allowed');
+    for (const file of ['upgraded', 'new'])
+      await expect(startWith(file, '/etc', ['/etc'])).rejects.toThrow('has not allowed');
+  });
+
   it('needs no permission with CLUSTER_API=on', async () => {
     const attempt = { host: 'web1', repository: { ...repository, url: '/mnt/nas' } };
     await expect(
