@@ -93,7 +93,9 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
     unreadFiles: [...reader.tried].filter((file) => !isKept(file)),
     notes: [
       ...notesOnData(objects, isKept),
-      ...(source.files.length === 0 ? ['not kept: the Compose files, which no container names'] : []),
+      ...(source.files.length === 0
+        ? ['not kept: the Compose files, which no container names while the project uses an openebs volume']
+        : []),
       ...missing.map((file) => `not kept: ${file}, which was not found on its host`),
       ...notes,
     ],
@@ -105,12 +107,15 @@ async function findSource(
   ctx: Ctx,
   { paths, projects }: MakingDeps,
   name: string,
-  { containers }: ProjectObjects,
+  { containers, volumes }: ProjectObjects,
 ): Promise<ProjectSource> {
   const { source } = await projects.describe(ctx, name);
   const file = paths.view(path.join(paths.cache, 'project-sources', `${name}.json`));
   const known = await readJsonFile(file, projectSourceShape, 'damaged').catch(() => null);
-  if (source.files.length === 0) return known ?? { ...source, boundPaths: [] };
+  // Any host can ask for a backup, and can restore a volume with the label of any project. So only a mount counts.
+  const isUnrelated = containers.length > 0 && !volumes.some(({ id, isMounted }) => id !== null && isMounted);
+  if (source.files.length === 0 || isUnrelated)
+    return known ?? { ...source, files: [], envFiles: [], boundPaths: [] };
   const boundPaths =
     containers.length > 0 ? containers.flatMap(({ spec }) => boundPathsOf(spec)) : (known?.boundPaths ?? []);
   await remember(file, { ...source, boundPaths });

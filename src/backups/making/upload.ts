@@ -69,7 +69,7 @@ const PROGRESS_MS = 1000;
 
 /** Lets the backups of all hosts upload the copies on this one. */
 export function serveUploads(life: Ctx, deps: MakingDeps): void {
-  const { engine, link } = deps;
+  const { engine, link, records } = deps;
   const progress = new Map<string, Done>();
   const idOf = ({ attempt, volume }: AttemptKey) => `${attempt} ${volume.id}`;
   link.serveRequest(life, uploadRoute, (ctx, { input }) =>
@@ -81,9 +81,10 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
     Promise.resolve(progress.get(idOf(input)) ?? null),
   );
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
-    const { Driver, Labels, Options } = asObject(await engine.inspect(ctx, 'volumes', input));
-    // The options of a local volume can have the password of a network share.
-    if (Driver === 'local') return { labels: {}, dockerOptions: {} };
+    const { Labels, Options, Status } = asObject(await engine.inspect(ctx, 'volumes', input));
+    const record = await records.fetch(ctx, input);
+    // The options of another driver's volume can have the password of a network share.
+    if (record === null || asObject(Status)['id'] !== record.id) return { labels: {}, dockerOptions: {} };
     return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? {} });
   });
 }

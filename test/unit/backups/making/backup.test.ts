@@ -54,9 +54,9 @@ function holdUploads({ restic }: BackupCluster) {
   return { reached: reached.promise, goOn: held.abort.bind(held) };
 }
 
-it('takes no options from a local volume with the same name', async () => {
+it.each(['local', 'rclone'])('takes no options from a namesake of the driver %s', async (Driver) => {
   const cluster = await start();
-  cluster.volumeFields = { Driver: 'local', Options: { o: 'password=hidden' } };
+  cluster.volumeFields = { Driver, Status: undefined, Options: { o: 'password=hidden' } };
   await cluster.backUp('db');
   expect(cluster.restic.stored[0]!.files['/openebs/volume.json']).not.toContain('hidden');
 });
@@ -252,6 +252,17 @@ it('fails if a file is gone that the last backup has, also on another host and i
   expect(identityOf('db', tagsOf(backup))).toMatchObject({ type: 'volume', isOfFailedRun: true });
   await backUp(true);
   await backUp();
+});
+
+it('reads no file of a project that mounts no openebs volume, even if one has its label', async () => {
+  const cluster = await start();
+  cluster.labels.set('mail', { [PROJECT_LABEL]: 'shop' });
+  cluster.containers.set('mail', { ...cluster.containers.get('app')!, volume: '' });
+  cluster.volumeLabels[PROJECT_LABEL] = 'shop';
+  for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
+  const { notes } = await cluster.backUp('shop', { type: 'project' });
+  expect(notes).toContainEqual(expect.stringContaining('not kept: the Compose files'));
+  expect(Object.keys(cluster.restic.stored.at(-1)!.files)).toEqual(['/openebs/project.json']);
 });
 
 it('keeps the mounted files of a project that is down, and says which files it no longer names', async () => {
