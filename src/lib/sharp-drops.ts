@@ -8,7 +8,7 @@
  * INVARIANTS
  * - The copies themselves are the only memory. So the small copy that ends a drop stays too: it still shows the drop after the
  *   volume has been filled with other data.
- * - At most two drops count, so the copies of a volume that is emptied every day do not pile up.
+ * - For snapshots at most two drops count, so those of a volume that is emptied every day do not fill its pool. For backups all count.
  * - To release the copies of a drop, delete its large ones, or pass only the copies from its end on.
  */
 
@@ -31,26 +31,38 @@ const SHARP_SHARE = 0.5;
 const MIN_LOSS_BYTES = 4096;
 
 /**
- * Returns the sharp drops that users should know of, the oldest first: the one from the largest size, and the newest one.
+ * Returns each sharp drop, the oldest first.
+ * @param copies only complete ones, the oldest first
+ */
+export function allSharpDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Decline<Copy>[] {
+  return declinesOf(copies, sizeOf).filter(
+    ({ before, after }) => sizeOf(after) <= sizeOf(before) * SHARP_SHARE,
+  );
+}
+
+/**
+ * Returns at most two sharp drops, the oldest first: the one from the largest size, and the newest one.
  * @param copies only complete ones, the oldest first
  */
 export function sharpDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Decline<Copy>[] {
-  const drops = declinesOf(copies, sizeOf).filter(
-    ({ before, after }) => sizeOf(after) <= sizeOf(before) * SHARP_SHARE,
-  );
+  const drops = allSharpDrops(copies, sizeOf);
   const largestBytes = Math.max(...drops.map(({ before }) => sizeOf(before)));
   const largest = drops.find(({ before }) => sizeOf(before) === largestBytes);
   return drops.filter((drop) => drop === largest || drop === drops.at(-1));
 }
 
 /**
- * Returns the copies that must not expire: those of `sharpDrops`, and those of a decline that reaches the newest copy, because the
+ * Returns the copies that must not expire: those of `drops`, and those of a decline that reaches the newest copy, because the
  * next copy may turn that into a sharp drop.
  * @param copies only complete ones, the oldest first
  */
-export function copiesKeptForDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Set<Copy> {
+export function copiesKeptForDrops<Copy>(
+  copies: readonly Copy[],
+  sizeOf: SizeOf<Copy>,
+  drops = sharpDrops(copies, sizeOf),
+): Set<Copy> {
   const ongoing = declinesOf(copies, sizeOf).filter(({ after }) => after === copies.at(-1));
-  return new Set([...sharpDrops(copies, sizeOf), ...ongoing].flatMap((decline) => decline.copies));
+  return new Set([...drops, ...ongoing].flatMap((decline) => decline.copies));
 }
 
 function declinesOf<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Decline<Copy>[] {

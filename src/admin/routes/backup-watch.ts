@@ -30,9 +30,9 @@ export function addBackupWatchRoutes(app: Express, deps: BackupWatchRouteDeps): 
     const { id } = await verifications.begin(ctx, request);
     return { id };
   });
-  const repair = z.strictObject({ name: z.string().min(1), removesDamaged: z.boolean() });
-  post(app, '/v1/repositories/repair', repair, ({ name, removesDamaged }): Promise<RepairMessage> => {
-    return integrity.repair(ctx, name, removesDamaged);
+  const repair = z.strictObject({ name: z.string().min(1), removal: z.enum(['none', 'replaced', 'all']) });
+  post(app, '/v1/repositories/repair', repair, ({ name, removal }): Promise<RepairMessage> => {
+    return integrity.repair(ctx, name, removal);
   });
   get(app, '/v1/notifications', async (): Promise<NotificationsMessage> => {
     return { notifications: await notifications.list(ctx) };

@@ -10,7 +10,7 @@
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has replaced them.
  */
-import { copiesKeptForDrops, type Decline, sharpDrops } from '../../lib/sharp-drops.js';
+import { allSharpDrops, copiesKeptForDrops, type Decline } from '../../lib/sharp-drops.js';
 import { duePeriods, expiredCopies, periodNumber, periods, type Schedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { lineageOf } from '../../volumes/records/backup-plan.js';
@@ -89,7 +89,7 @@ export function expiredBackups(
 
 /** Returns the sharp drops for which backups of the volume stay, the oldest first. */
 export function dropsOf(all: readonly Backup[], scheduled: ScheduledVolume): Decline<Backup>[] {
-  return sharpDrops(unreleased(seriesOf(all, scheduled.volume), scheduled), dataBytesOf);
+  return allSharpDrops(unreleased(seriesOf(all, scheduled.volume), scheduled), dataBytesOf);
 }
 
 function expiredOfVolume(all: readonly Backup[], scheduled: ScheduledVolume, run: FinishedRun): Backup[] {
@@ -101,9 +101,14 @@ function expiredOfVolume(all: readonly Backup[], scheduled: ScheduledVolume, run
     ...surplusOf(scheduled.schedule, complete),
     ...surplusOf(scheduled.schedule, counted).filter(({ isOfFailedRun }) => isOfFailedRun === true),
   ];
-  const kept = copiesKeptForDrops(unreleased(series, scheduled), dataBytesOf);
-  const keptIds = new Set(Array.from(kept, ({ id }) => id));
+  // The last backup before a drop may be of a failed run. Then the last complete one stays too.
+  const kept = [series, complete].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
+  const keptIds = new Set(kept.map(({ id }) => id));
   return expired.filter(({ id }) => !keptIds.has(id) && id !== series.at(-1)?.id);
+}
+
+function keptForDrops(series: readonly Backup[]): Backup[] {
+  return [...copiesKeptForDrops(series, dataBytesOf, allSharpDrops(series, dataBytesOf))];
 }
 
 /** Returns the backups beyond the numbers of the schedule, and those that a later one of the same hour, day... has replaced. */
@@ -154,7 +159,7 @@ function expiredProjectFiles(
 }
 
 function replaces(later: Backup, earlier: Backup): boolean {
-  const hasDropped = sharpDrops([earlier, later], dataBytesOf).length > 0;
+  const hasDropped = allSharpDrops([earlier, later], dataBytesOf).length > 0;
   return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
 }
 

@@ -40,7 +40,7 @@ export async function rejectVanishedFiles(
     throw new AppError(
       'conflict',
       `${few(vanished)} is gone or too large, and its last backup has it. Put it back, or run "docker compose up -d --force-recreate" ` +
-        `in the project's new directory. To go on without it: docker openebs backup create --project ${name} --allow-missing-files`,
+        `in the project's new directory. To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`,
     );
   return lacking.map(
     ([file = '']) => `no longer kept: ${quote(file, 200)}, which the project does not name now`,
@@ -61,7 +61,8 @@ async function readLastFiles(
       one.type === 'project' &&
       one.name === description.name &&
       lineages.includes(one.lineage) &&
-      hasFiles(one),
+      // With a manual backup, the user can also accept that all files are gone.
+      (hasFiles(one) || one.kind === 'manual'),
   );
   // A backup from a clock that was ahead would stay the last one.
   const backup = own.findLast(({ time }) => Date.parse(time) <= Date.now()) ?? own.at(-1);

@@ -1,7 +1,7 @@
 /** Checks that repositories have all that their backups need, and repairs them. */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { Backup } from '../format.js';
+import { type Backup, hasFiles } from '../format.js';
 import { type CheckRequest, hasProblem, type Repository, type Restic } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import type { Repositories } from './repositories.js';
@@ -18,6 +18,9 @@ export interface DamagedBackup extends Backup {
   /** True if its volume or project has a later backup that is intact. */
   readonly isReplaced: boolean;
 }
+
+/** Which damaged backups a repair removes. `replaced`: all, but only if each of them is replaced. */
+export type Removal = 'none' | 'replaced' | 'all';
 
 /** What a repair has found and done. */
 export interface RepairResult {
@@ -86,10 +89,9 @@ export class Integrity {
 
   /**
    * Lets the next backups upload again what the repository has lost. That also heals older backups of the same data.
-   * @param removesDamaged also removes the backups that still lack data
    * @throws `not_found`; RepositoryError
    */
-  async repair(ctx: Ctx, name: string, removesDamaged: boolean): Promise<RepairResult> {
+  async repair(ctx: Ctx, name: string, removal: Removal): Promise<RepairResult> {
     const { repositories, restic } = this.#deps;
     const repository = await repositories.get(ctx, name);
     const shortIds = await restic.repair(ctx, repository);
@@ -97,12 +99,12 @@ export class Integrity {
     const isDamaged = ({ id }: Backup) => shortIds.some((shortId) => id.startsWith(shortId));
     const damaged = all.filter(isDamaged).map((backup) => {
       const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one));
-      return {
-        ...backup,
-        isReplaced: later.some((one) => one.type === backup.type && one.name === backup.name),
-      };
+      return { ...backup, isReplaced: later.some((one) => replaces(one, backup)) };
     });
-    if (damaged.length > 0 && !removesDamaged) return { damaged, removed: [] };
+    // While a server hides its files for a moment, all backups look damaged.
+    const mayRemove = ({ isReplaced }: DamagedBackup) =>
+      removal === 'all' || (removal === 'replaced' && isReplaced);
+    if (!damaged.every(mayRemove)) return { damaged, removed: [] };
     // Besides `damaged`, these are only incomplete backups and their marks, which nobody restores.
     await restic.forget(ctx, repository, shortIds);
     this.#intactUntilMs.delete(repository.id);
@@ -113,4 +115,10 @@ export class Integrity {
     });
     return { damaged: [], removed: damaged };
   }
+}
+
+/** The volume of another cluster, or the empty one that Compose has created after a fire, has only the same name. */
+function replaces(later: Backup, earlier: Backup): boolean {
+  if (later.type !== earlier.type || later.name !== earlier.name) return false;
+  return later.type === 'volume' ? later.lineage === earlier.lineage : hasFiles(later) || !hasFiles(earlier);
 }

@@ -54,9 +54,11 @@ function messageOf(line: string): string {
   return asText(message) || asText(asObject(error)['message']) || line;
 }
 
-/** Leaves out the path of a restored file, whose name could match any of the patterns. */
+/** Leaves out the path of a restored or checked file, whose name could match any of the patterns. */
 function causeOf(line: string): string {
-  return messageOf(line).replace(/ \/target\/.*: /s, ' ');
+  return messageOf(line)
+    .replace(/ \/target\/.*: /s, ' ')
+    .replace(/ (?:file|dir) ".*" /, ' ');
 }
 
 /** True for a line of standard error that says that the repository has lost data. */

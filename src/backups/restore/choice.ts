@@ -61,7 +61,13 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
   return {
     volumes,
     projects,
-    notes: [...notes, ...tooNew.notes, ...describeMixedRuns(volumes), ...describeFuture(volumes, stock)],
+    notes: [
+      ...notes,
+      ...tooNew.notes,
+      ...describeMixedRuns(volumes),
+      ...describeFailedRuns(volumes, eligible),
+      ...describeFuture(volumes, stock),
+    ],
     problems: [...problems, ...tooNew.problems],
   };
 }
@@ -225,6 +231,21 @@ function describeDoubt(name: string, backups: readonly Backup[]): string {
 function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
   const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
   return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);
+}
+
+/** Such a backup has all files of its volume, and the newest data. But a dump among them may be old, or cut short. */
+function describeFailedRuns(volumes: readonly Backup[], eligible: readonly Backup[]): string[] {
+  return volumes
+    .filter(({ isOfFailedRun }) => isOfFailedRun)
+    .map(({ lineage, name }) => {
+      const good = eligible.findLast(
+        (one) => one.type === 'volume' && one.name === name && one.lineage === lineage && !one.isOfFailedRun,
+      );
+      const other = good
+        ? `. The last run that succeeded has --id ${good.id.slice(0, 8)}, of ${timeOf(good.time)}`
+        : '';
+      return `the backup of ${name} is from a run that failed, so a dump in it may be missing or old${other}`;
+    });
 }
 
 function describeMixedRuns(volumes: readonly Backup[]): string[] {

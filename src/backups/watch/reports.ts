@@ -20,6 +20,8 @@ export interface ReportsDeps {
 
 /** Each host keeps the records of all volumes in memory, and restic can print pages of errors. */
 const MAX_REASON_LENGTH = 1000;
+/** For the same reason, a record names only this many of the oldest drops, and the newest one. */
+const MOST_OLD_DROPS = 4;
 
 /** Reports the runs of this host. */
 export class Reports implements BackupReports {
@@ -78,7 +80,9 @@ export class Reports implements BackupReports {
   ): Promise<void> {
     const known = this.#deps.records.volumes().find(({ id }) => id === volume.id)?.backups?.drops ?? [];
     if (known.length + found.length === 0) return;
-    const drops = found.map((drop) => sizeDropOf(drop, repository));
+    const drops = found
+      .filter((drop, index) => index < MOST_OLD_DROPS || drop === found.at(-1))
+      .map((drop) => sizeDropOf(drop, repository));
     // The record comes last: after a crash, a second message is better than none.
     for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
       this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });

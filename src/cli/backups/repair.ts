@@ -1,19 +1,24 @@
 /** The command `backup repo repair`. */
 import type { RepairMessage } from '../../admin/messages.js';
-import { exitCodes, type Run } from '../command.js';
+import { exitCodes, Failure, type Run } from '../command.js';
 import { table } from '../output/table.js';
 
 type Damaged = RepairMessage['damaged'];
+
+interface RepairOptions {
+  readonly removeDamaged: boolean;
+  readonly force: boolean;
+}
 
 /** It reads the directories of all backups, and may wait for a lock. */
 const REPAIR_TIMEOUT_MS = 24 * 3_600_000;
 
 /** Runs `backup repo repair`. It fails while a backup is damaged. */
-export const repairRepository: Run<{ readonly removeDamaged: boolean }> = async (
-  { names: [name = ''], options },
-  { admin },
-) => {
-  const request = { name, removesDamaged: options.removeDamaged };
+export const repairRepository: Run<RepairOptions> = async ({ names: [name = ''], options }, { admin }) => {
+  if (options.force && !options.removeDamaged)
+    throw new Failure(exitCodes.usage, '--force works only with --remove-damaged');
+  const removable = options.force ? 'all' : 'replaced';
+  const request = { name, removal: options.removeDamaged ? removable : 'none' };
   const result = await admin.post<RepairMessage>('/v1/repositories/repair', request, REPAIR_TIMEOUT_MS);
   const { damaged, removed } = result;
   if (damaged.length > 0) {
@@ -39,10 +44,10 @@ function adviceFor(repository: string, damaged: Damaged): string[] {
     '"docker openebs backup restore VOLUME --id ID --to DIRECTORY" saves the files that a damaged backup still has';
   if (commands.length > 0)
     return [
-      'Make new backups, which upload the lost data again. Then repeat this command.',
+      'No backup is removed while one of these has no later one that is intact. Make new backups, which upload the lost data again. Then repeat this command.',
       ...new Set(commands),
       rescue,
-      'For a volume that no longer exists, save its files, and see "docker openebs backup repo repair --help"',
+      'For a volume that this cluster no longer has, save its files, and see "docker openebs backup repo repair --help"',
     ];
   return [
     'These backups lack data that no volume has any more. Each has a later one that is intact.',

@@ -73,7 +73,13 @@ export const repositoryCommands: readonly Command[] = [
       'Lets the next backups upload the lost data again, which also heals older backups of the same data. Lists the backups that\n' +
       'are still damaged. First put back the files that you can still get, for example from a copy of the repository.',
     arguments: [{ type: repositoryName }],
-    options: { removeDamaged: flag('Remove the backups that are still damaged, with all of their files') },
+    options: {
+      removeDamaged: flag('Remove the backups that are still damaged, with all of their files'),
+      force: flag(
+        'With --remove-damaged: also if a volume or project has no later backup that is intact',
+        'f',
+      ),
+    },
     load: async () => (await import('../backups/repair.js')).repairRepository,
   }),
   withOptions({

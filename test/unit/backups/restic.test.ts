@@ -301,6 +301,17 @@ it('says "damaged" after a lost pack, however many files follow, and whatever th
   expect(jobsOf('restore')).toHaveLength(1);
 });
 
+it('says "damaged" after a check, whatever the name of the file that lacks data', async () => {
+  const errors = [
+    '  tree 26ff99dd: file "timeout.js" blob 30ae7a98 not found in index',
+    'Fatal: repository contains errors',
+  ];
+  scripts['check'] = () => ({ code: 1, errors });
+  await expect(restic.check(ctx, repository, { readsData: false, locks: false })).rejects.toMatchObject({
+    problem: 'damaged',
+  });
+});
+
 it('writes large sparse files before restic does, and the small ones too if the volume is full otherwise', async () => {
   const [large, small] = ['5000000 6000000 2f61\n', '9000 20000 2f62\n'];
   scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: small + large });

@@ -265,6 +265,18 @@ it('reads no file of a project that mounts no openebs volume, even if one has it
   expect(Object.keys(cluster.restic.stored.at(-1)!.files)).toEqual(['/openebs/project.json']);
 });
 
+it('goes on after the user has accepted that all files of a project are gone', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  const backUp = (allowsMissingFiles = false) =>
+    cluster.backUp('shop', { type: 'project', allowsMissingFiles });
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  await backUp();
+  cluster.files.clear();
+  await expect(backUp()).rejects.toThrow('backup create --project shop --repo main --allow-missing-files');
+  await backUp(true);
+  await backUp();
+});
+
 it('keeps the mounted files of a project that is down, and says which files it no longer names', async () => {
   const cluster = await start({ [PROJECT_LABEL]: 'shop' });
   const backUp = () => cluster.backUp('shop', { type: 'project' });

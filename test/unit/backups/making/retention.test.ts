@@ -109,6 +109,18 @@ describe('a sharp drop', () => {
       [db(1, FAILED), db(2, { ...EMPTY, due: timeOf(1) })],
       'db1 db2',
     ],
+    [
+      'that is complete, if a failed run follows it',
+      'daily:1',
+      [db(1), db(2, FAILED), db(3, EMPTY)],
+      'db1 db2 db3',
+    ],
+    [
+      'of each drop',
+      'daily:1',
+      [1, 3, 5].flatMap((day) => [db(day), db(day + 1, EMPTY)]),
+      'db1 db2 db3 db4 db5 db6',
+    ],
     ['after an interrupted attempt', 'daily:1', [db(1, { run: '2-interrupted' }), db(2, EMPTY)], 'db1 db2'],
   ])('keeps the last backup %s', check);
 

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { changeBackupDefault, readBackupDefault } from '../../../../src/backups/defaults.js';
 import { identityOf, tagsOf, VOLUME_FILE } from '../../../../src/backups/format.js';
+import type { Removal } from '../../../../src/backups/repositories/integrity.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
 import { repairRepository } from '../../../../src/cli/backups/repair.js';
 import type { AdminClient } from '../../../../src/cli/clients.js';
@@ -359,14 +360,49 @@ it('keeps and reports the backup from before a volume has shrunk, until the user
   expect([daysOf(cluster), await problemsOf(cluster)]).toEqual([['2026-03-05'], []]);
 });
 
+it('announces each drop, and keeps the record of a volume small', async () => {
+  const cluster = await start('daily:1');
+  for (const month of [1, 2, 3, 4, 5, 6]) {
+    vi.setSystemTime(`2026-0${String(month)}-01T01:00:00Z`);
+    await cluster.write('db', 'x'.repeat(8192));
+    await cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+    await checkOn(cluster, `2026-0${String(month)}-02`);
+  }
+  const drops = (await cluster.read('db'))?.backups?.drops;
+  expect(drops?.map(({ after }) => after.sequence)).toEqual([2, 4, 6, 8, 12]);
+  expect([cluster.restic.stored.length, cluster.alarms.length]).toEqual([12, 6]);
+});
+
+function runRepair(cluster: BackupCluster, removeDamaged: boolean, force = false) {
+  const answer = (_path: string, { removal }: { removal: Removal }) =>
+    cluster.on('one', () => cluster.integrities.get('one')!.repair(ctx, 'main', removal));
+  // The cast: each path has its own type of message.
+  const admin = stub<AdminClient>({ post: answer as never });
+  return repairRepository(
+    { names: ['main'], options: { removeDamaged, force } },
+    stub<CommandContext>({ admin }),
+  );
+}
+
+it('removes the damaged last backup of a volume only by force, also if a namesake has a later one', async () => {
+  const cluster = await start('none');
+  for (const text of ['lost', 'namesake']) {
+    await cluster.write('db', text);
+    await cluster.backUp('db');
+  }
+  const first = cluster.restic.stored[0]!;
+  cluster.restic.stored[0] = { ...first, backup: { ...first.backup, lineage: 'former' } };
+  cluster.restic.damaged.add(first.backup.id);
+  const { exitCode, notes } = await runRepair(cluster, true);
+  expect([exitCode, daysOf(cluster)]).toEqual([1, ['lost', 'namesake']]);
+  expect(notes?.join()).not.toContain('--remove-damaged');
+  await runRepair(cluster, true, true);
+  expect(daysOf(cluster)).toEqual(['namesake']);
+});
+
 it('reports a damaged repository, and removes nothing until the advice of the repair is followed', async () => {
   const cluster = await start('daily:1');
-  const repair = (removeDamaged: boolean) => {
-    const answer = () => cluster.integrities.get('one')!.repair(ctx, 'main', removeDamaged);
-    // The cast: each path has its own type of message.
-    const admin = stub<AdminClient>({ post: () => cluster.on('one', answer) as never });
-    return repairRepository({ names: ['main'], options: { removeDamaged } }, stub<CommandContext>({ admin }));
-  };
+  const repair = (removeDamaged: boolean) => runRepair(cluster, removeDamaged);
   await checkOn(cluster, '2026-03-01');
   cluster.restic.before = (method) => {
     if (method === 'check') cluster.restic.damaged.add(cluster.restic.stored[1]!.backup.id);

@@ -28,6 +28,15 @@ describe('a volume', () => {
     expect(choose(all, { volume: 'shop_db', ids: ['01a'] }).hours).toEqual([1]);
   });
 
+  it('gets the backup of a failed run only with a note that names the last good one', () => {
+    const failed = [...all, backup('shop_db', 5, { isOfFailedRun: true })];
+    expect(choose(failed, { volume: 'shop_db' })).toMatchObject({
+      hours: [5],
+      notes: [expect.stringMatching(/a run that failed.* --id 04aaaaaa/)],
+    });
+    expect(choose(failed, { volume: 'shop_db', ids: ['04'] }).notes).toEqual([]);
+  });
+
   it('is not misled by a clock that was ahead, or says so', () => {
     const scheduled = [backup('db', 2, { sequence: 8 }), backup('db', 99, { sequence: 7 })];
     expect(choose(scheduled, { volume: 'db' })).toMatchObject({ hours: [2], notes: [] });
