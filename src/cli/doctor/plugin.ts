@@ -4,6 +4,7 @@ import type {
   HealthMessage,
   NeighbourMessage,
   NeighboursMessage,
+  NodesMessage,
   PoolProblemsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
@@ -87,8 +88,12 @@ export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Che
  * hosts, or if the plugin does not answer: the check of the admin socket reports that.
  */
 export async function checkNeighbours(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
-  return admin.get<NeighboursMessage>('/v1/cluster/neighbours').then(
-    ({ neighbours }) => judgeNeighbours(neighbours),
+  const answers = Promise.all([
+    admin.get<NeighboursMessage>('/v1/cluster/neighbours'),
+    admin.get<NodesMessage>('/v1/nodes').catch(() => null),
+  ]);
+  return answers.then(
+    ([{ neighbours }, known]) => judgeNeighbours(neighbours, known?.nodes),
     () => [],
   );
 }
@@ -96,9 +101,14 @@ export async function checkNeighbours(admin: Pick<AdminClient, 'get'>): Promise<
 const HOSTS = 'other hosts';
 
 /** Judges the ports and clocks of the other hosts. */
-export function judgeNeighbours(neighbours: readonly NeighbourMessage[]): Check[] {
+export function judgeNeighbours(
+  neighbours: readonly NeighbourMessage[],
+  nodes: NodesMessage['nodes'] = [],
+): Check[] {
   if (neighbours.length === 0) return [];
-  const problems = neighbours.flatMap(judgeHost);
+  const problems = neighbours.flatMap((host) =>
+    judgeHost(host, nodes.find(({ id }) => id === host.node)?.diskProblem),
+  );
   const answering = count(neighbours.length, 'host answers', 'hosts answer');
   const where = neighbours.every(({ ports }) => isOnlyLink(ports))
     ? 'the port of the link'
@@ -112,7 +122,13 @@ function isOnlyLink(ports: NeighbourMessage['ports']): boolean {
   return ports.every(({ purpose }) => purpose === 'link');
 }
 
-function judgeHost({ hostname, address, alive, ports }: NeighbourMessage): Check[] {
+function judgeHost({ hostname, address, alive, ports }: NeighbourMessage, diskProblem?: string): Check[] {
+  if (diskProblem !== undefined) {
+    const means = 'that host cannot store anything, so its member of etcd may have stopped';
+    return [
+      fail(HOSTS, `${hostname}: ${diskProblem}`, means, 'run "dmesg" on that host, and repair its disk'),
+    ];
+  }
   const silent = ports.filter(({ problem }) => problem !== null);
   if (silent.length === 0) return [];
   const what = silent.map(

@@ -17,7 +17,7 @@ export function* diskFindings(documents: Documents): Generator<Finding> {
     yield wrong(
       `host ${nameOf(id)}`,
       problem,
-      'run "dmesg" on that host. Repair or replace the disk, then reboot the host. If its file system is frozen, thaw it (fsfreeze -u)',
+      'run "dmesg" on that host. Repair or replace the disk, then reboot the host. If its file system is frozen, thaw it (fsfreeze -u). If it is only overloaded, this ends by itself',
       'its projects that have a standby fail over after FAILOVER_AFTER (a setting, default 45 s). Other problems of that host may have the same cause',
     );
   }

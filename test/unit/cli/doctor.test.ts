@@ -304,6 +304,14 @@ describe('the checks of the other hosts', () => {
     });
   });
 
+  it('name a dead disk, and do not blame the firewall for the ports of that host', async () => {
+    const neighbours = [{ ...good, ...closed(23_790, 23_791) }];
+    const nodes = [{ id: good.node, diskProblem: 'the disk of /var/lib/openebs does not answer' }];
+    const [check] = await checkNeighbours({ get: () => Promise.resolve({ neighbours, nodes } as never) });
+    expect(check).toMatchObject({ state: 'fail', found: 'b: the disk of /var/lib/openebs does not answer' });
+    expect(check?.todo).not.toContain('TCP');
+  });
+
   it('only warn about a host that is unavailable, but fail for a live host that cannot be reached', () => {
     const all = closed(23_790, 23_791, 23_792);
     expect(states(judgeNeighbours([{ ...good, ...all, alive: false, clock: null }]))).toEqual([
