@@ -9,6 +9,7 @@ import type { Protection } from '../failover/protection/protection.js';
 import { FailoverRecords } from '../failover/records.js';
 import { BootHold } from '../failover/takeover/boot-hold.js';
 import { Takeovers } from '../failover/takeover/takeovers.js';
+import { isCutOffFromTarget, serveTargetTest } from '../failover/takeover/target-test.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
 import type { Volumes } from '../volumes/build.js';
 import type { Host } from './host.js';
@@ -49,9 +50,11 @@ function startTakeovers(
   ctx: Ctx,
   { host, cluster }: ProjectParts,
   failover: FailoverDeps,
-  { cephPools, service }: Volumes,
+  { cephPools, service, use }: Volumes,
 ): Takeovers {
   const { config, engine, paths } = host;
+  const targetTest = { link: cluster.link, records: failover.records, use };
+  serveTargetTest(ctx, targetTest);
   return new Takeovers(ctx, {
     ...failover,
     state: cluster.ownState,
@@ -61,6 +64,7 @@ function startTakeovers(
     failoverPauseMs: config.failoverPauseMs,
     heartbeatMs: config.heartbeatMs,
     isCutOffFromPool: (caller, pool, other) => cephPools.isCutOff(caller, pool, other),
+    isCutOffFromTarget: (caller, id, other) => isCutOffFromTarget(caller, targetTest, id, other),
     volumes: service,
     bootHold: new BootHold(paths.view),
     engineInfo: (caller) => engine.info(caller),

@@ -75,7 +75,12 @@ async function checkNeighbour(
   return { node, hostname, address: at.host, alive: deps.isAlive(node), ports, clock: await clock };
 }
 
-async function findPortProblem(host: string, port: number, timeoutMs = TIMEOUT_MS): Promise<string | null> {
+/** Returns why a port accepts no connection; null if it does. Never rejects. */
+export async function findPortProblem(
+  host: string,
+  port: number,
+  timeoutMs = TIMEOUT_MS,
+): Promise<string | null> {
   const socket = connect({ host, port });
   const signal = AbortSignal.timeout(timeoutMs);
   try {

@@ -77,6 +77,8 @@ export interface Transfer {
   readonly if: readonly Comparison[];
   /** Follows "its host". */
   readonly cause: string;
+  /** The project stays there even if it cannot start. */
+  readonly isFinal?: boolean;
 }
 
 /** Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition fails. */
@@ -89,9 +91,7 @@ export async function transfer(
   const { events, failovers, records } = deps;
   const { name, node: from, version } = known;
   const take = (now: FailoverRecord | null) =>
-    now?.node === from && now.version === version && how.isDue(now)
-      ? takenBy(how.to, now, from === deps.node)
-      : now;
+    now?.node === from && now.version === version && how.isDue(now) ? takenBy(how, now) : now;
   const attributes = { from: records.nodeName(from), to: records.nodeName(how.to) };
   const after = await failovers.change(ctx, name, take, {
     if: [...how.if, { key: keys.teardown, absent: true }],
@@ -103,14 +103,14 @@ export async function transfer(
   await failPoint('after failover is decided');
 }
 
-function takenBy(node: string, record: FailoverRecord, isHandover: boolean): FailoverRecord {
+function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord): FailoverRecord {
   return {
     ...record,
     node,
     standby: null,
     problems: [],
     number: record.number + 1,
-    arrival: { from: record.node, state: 'starting', isFinal: isHandover || record.arrival !== undefined },
+    arrival: { from: record.node, state: 'starting', isFinal: isFinal || record.arrival !== undefined },
   };
 }
 

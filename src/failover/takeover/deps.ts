@@ -18,6 +18,8 @@ export interface TakeoverDeps
   readonly engineInfo: Engine['info'];
   /** Resolves with true if this host cannot write to a Ceph pool, but the other one can. */
   readonly isCutOffFromPool: (ctx: Ctx, pool: string, other: string) => Promise<boolean>;
+  /** Resolves with true if a volume stalls, and only the other host reaches the host that stores it. */
+  readonly isCutOffFromTarget: (ctx: Ctx, volumeId: string, other: string) => Promise<boolean>;
   /** Returns a text that changes when the engine restarts. */
   readonly engineRun: () => string;
   /** Another host that has the same node ID: records of this node may belong to that host. */

@@ -1,6 +1,6 @@
 /**
- * Hands projects to their standbys if this host is alive, but its disk is dead, or it is cut off from Ceph. If Ceph fails for all hosts,
- * nothing moves.
+ * Hands projects to their standbys if this host is alive, but its disk is dead, or it is cut off from their volumes. If those fail for
+ * all hosts, nothing moves.
  *
  * INVARIANTS
  * - A live host loses a project or a volume only by its own decision.
@@ -10,7 +10,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
-import type { AttachmentRecord } from '../../state/records.js';
+import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
 import { activeReplica, isShared, isStoredOn } from '../../volumes/records/volume.js';
 import { areMountable, successorOf, transfer } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
@@ -42,32 +42,49 @@ export class Handovers {
       const cutOff = new Set<string>();
       for (const pool of new Set(projects.flatMap((one) => this.#poolsOf(one))))
         if (await isCutOffFromPool(ctx, pool, standby)) cutOff.add(pool);
-      for (const record of projects.filter((one) => this.#poolsOf(one).some((pool) => cutOff.has(pool)))) {
+      for (const record of projects) {
+        const cause = this.#poolsOf(record).some((pool) => cutOff.has(pool))
+          ? 'is cut off from Ceph'
+          : await this.#findLostTarget(ctx, record, standby);
+        if (cause === null) continue;
         const sinceMs = before.get(record.name) ?? beganMs;
         this.#cutOffSince.set(record.name, sinceMs);
-        // One check proves little: Ceph may have returned between the answers of the two hosts.
+        // One check proves little: the network may have returned between the answers of the two hosts.
         if (sinceMs < beganMs && performance.now() - sinceMs >= heartbeatMs + failoverAfterMs)
-          await this.#handOver(ctx, record, standby);
+          await this.#handOver(ctx, record, standby, cause);
       }
     }
   }
 
-  async #handOver(ctx: Ctx, known: FailoverRecord, to: string): Promise<void> {
+  /** Returns the cause for a handover, or null. */
+  async #findLostTarget(ctx: Ctx, record: FailoverRecord, standby: string): Promise<string | null> {
+    for (const { id, name } of this.#volumesOf(record).filter((volume) => !isShared(volume)))
+      if (await this.#deps.isCutOffFromTarget(ctx, id, standby)) return `is cut off from volume ${name}`;
+    return null;
+  }
+
+  async #handOver(ctx: Ctx, known: FailoverRecord, to: string, cause: string): Promise<void> {
     const isDue = (now: FailoverRecord) => this.#canMove(now) && now.standby === to;
-    await transfer(ctx, this.#deps, known, { to, isDue, if: [], cause: 'is cut off from Ceph' });
+    // Nothing would keep this host from taking it back while it is still cut off.
+    await transfer(ctx, this.#deps, known, { to, isDue, if: [], cause, isFinal: true });
   }
 
   #candidates(): FailoverRecord[] {
-    return this.#deps.failovers.all().filter((one) => this.#canMove(one) && this.#poolsOf(one).length > 0);
+    return this.#deps.failovers.all().filter((one) => this.#canMove(one) && this.#volumesOf(one).length > 0);
   }
 
   #canMove(record: FailoverRecord): boolean {
     return !record.arrival && receiverOf(this.#deps, record) !== null;
   }
 
-  #poolsOf({ volumes }: FailoverRecord): string[] {
-    const found = volumes.flatMap((name) => this.#deps.records.readableVolume(name) ?? []);
-    return found.filter(isShared).map((volume) => activeReplica(volume).pool);
+  #poolsOf(record: FailoverRecord): string[] {
+    return this.#volumesOf(record)
+      .filter(isShared)
+      .map((volume) => activeReplica(volume).pool);
+  }
+
+  #volumesOf({ volumes }: FailoverRecord): VolumeRecord[] {
+    return volumes.flatMap((name) => this.#deps.records.readableVolume(name) ?? []);
   }
 }
 
@@ -114,7 +131,7 @@ export function attachmentsLeftBehind(
     .filter((one) => one.node === node);
 }
 
-/** Without its disk or Ceph, this host can neither stop the containers nor release their volumes. The new host fences it instead. */
+/** Without its disk or its volumes, this host can neither stop the containers nor release the volumes. The new host fences it instead. */
 export async function handOverVolumes(ctx: Ctx, deps: TakeoverDeps, name: string): Promise<void> {
   const { failovers, records } = deps;
   const record = await failovers.fetch(ctx, name);

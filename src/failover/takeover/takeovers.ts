@@ -29,7 +29,7 @@ const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
 const MOST_POLLS = 8;
 /** A boot must not take longer than necessary, and each check of Ceph starts a process. */
-const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check Ceph': 15 };
+const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check the volumes': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
@@ -41,7 +41,7 @@ interface Task {
     | 'give up'
     | 'save the list'
     | 'end the pause'
-    | 'check Ceph'
+    | 'check the volumes'
     | 'leave the dead disk'
     | 'hand over volumes';
   /** The name of the record. The tasks of the host have keys that no record can have. */
@@ -174,7 +174,7 @@ export class Takeovers {
     if (!deps.sharesEngine) return;
     const all = deps.failovers.all();
     if (this.#handovers.isNeeded())
-      yield { kind: 'check Ceph', key: '/ceph', run: (ctx) => this.#handovers.check(ctx) };
+      yield { kind: 'check the volumes', key: '/volumes', run: (ctx) => this.#handovers.check(ctx) };
     if (all.some((record) => mustLeaveDeadDisk(deps, record)))
       yield { kind: 'leave the dead disk', key: '/disk', run: (ctx) => leaveDeadDisk(ctx, deps) };
     for (const { name } of all.filter((record) => attachmentsLeftBehind(deps, record).length > 0))

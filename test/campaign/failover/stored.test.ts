@@ -9,12 +9,16 @@ const places = useLab(lab);
 
 testLostHost(lab, places);
 
-test('the host is cut off from the data only: the shop waits, and goes on', async () => {
-  const { active, number } = places();
-  const end = await lab.cutFromData(active);
-  await sleep(BEYOND_FAILOVER_MS);
-  await end();
-  await expectShop(lab, active, number);
+test('the data is out of reach: the shop waits while that holds for the standby too, and is handed over then', async () => {
+  const { active, standby, number } = places();
+  const [endHere, endThere] = [await lab.cutFromData(active), await lab.cutFromData(standby)];
+  await sleep(2 * BEYOND_FAILOVER_MS);
+  await lab.untilRecord(standby, 'the shop has not moved', (record) => record.number === number);
+  await endThere();
+  await expectShop(lab, standby, number + 1);
+  await lab.untilCleared(active);
+  await endHere();
+  await expectShop(lab, standby, number + 1);
 });
 
 testLostHosts(lab, places);

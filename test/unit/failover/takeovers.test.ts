@@ -114,6 +114,7 @@ class Host {
       },
       engineInfo: () => Promise.resolve(stub<EngineInfo>({ dataRoot: '/var/lib/docker' })),
       engineRun: () => run,
+      isCutOffFromTarget: () => Promise.resolve(false),
       sharesEngine: true,
       heartbeatMs: 3_600_000,
       ...more,
@@ -308,6 +309,39 @@ describe('a host with a project in Ceph', () => {
   });
 });
 
+describe('a host with a project whose volume is on a third host', () => {
+  /** Returns the spy on the handover of its volume. */
+  async function useTarget(isCutOffFromTarget: TakeoverDeps['isCutOffFromTarget']) {
+    const replica = stub<VolumeRecord['replicas'][0]>({ node: 'three', pool: 'default' });
+    const volume = stub<VolumeRecord>({ id: 'id', name: 'data', replicas: [replica] });
+    const handOver = vi.fn(() => Promise.resolve(true));
+    const attachment = () => stub<AttachmentRecord>({ node: 'one' });
+    const records = recordsWith({ readableVolume: () => volume, attachment, handOver });
+    await one.fail();
+    await one.start({ records, isCutOffFromTarget, heartbeatMs: 1 });
+    failStarts(two, "error while mounting volume 'data'");
+    await protect('web');
+    return handOver;
+  }
+
+  it('hands it over for good if only the standby reaches the target', async () => {
+    const handOver = await useTarget((_, id, other) => Promise.resolve(id === 'id' && other === 'two'));
+    await untilArrival({ from: 'one', isFinal: true });
+    await eventually(() => {
+      expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
+    });
+  });
+
+  it('keeps it if the target answers in between', async () => {
+    let checks = 0;
+    await useTarget(() => Promise.resolve(++checks % 2 === 0));
+    await eventually(() => {
+      expect(checks).toBeGreaterThan(6);
+    });
+    expect((await record()).node).toBe('one');
+  });
+});
+
 describe('a host whose disk fails', () => {
   /** The hosts of this file wait for an hour. */
   const LONG_ENOUGH_MS = 3_600_001;
@@ -385,6 +419,17 @@ describe('a host whose disk fails', () => {
     one.diskFailingMs = 0;
     await quiet();
     expect([(await record()).number, one.runs()]).toEqual([1, false]);
+  });
+
+  it('takes back a project that the standby cannot start, but only when the disk works again', async () => {
+    await protect('web');
+    failStarts(two, 'port is already allocated');
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await untilArrival({ state: 'failed' });
+    await quiet();
+    expect((await record()).node).toBe('two');
+    one.diskFailingMs = 0;
+    await untilRunsOn(one);
   });
 
   it('gives a project back that it was starting', async () => {
