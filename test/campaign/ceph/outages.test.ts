@@ -37,6 +37,8 @@ beforeAll(async () => {
   [one, two] = cluster.hosts as [LabHost, LabHost];
   for (const host of cluster.hosts) await installCephClient(host);
   await ceph.rbd('namespace', 'create', `${RBD_POOL}/${POOL.namespace}`);
+  // An OSD is never full below these two limits.
+  for (const limit of ['nearfull', 'backfillfull']) await ceph.ceph('osd', `set-${limit}-ratio`, '0.0001');
   await addCephPool(ceph, cluster.hosts, POOL);
   await createVolume(one, 'db', VOLUME);
   await startIdle(one, 'app', 'db', '--restart=always');
