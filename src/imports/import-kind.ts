@@ -20,6 +20,7 @@ import { few, quote } from '../lib/text.js';
 import type { OperationKind, RunningOperation } from '../operations/operation.js';
 import type { Filling } from '../snapshots/filling/fillings.js';
 import { rejectUnlessRoom } from '../snapshots/filling/space.js';
+import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import type { ImportDeps } from './deps.js';
 import type { Copying, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
@@ -113,6 +114,10 @@ class Import {
     }
     const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
     await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
+    for (const { name, bytes } of needs) {
+      const volume = await this.#deps.records.fetch(ctx, name);
+      if (volume !== null) await checkScheduleOfNewVolume(this.#deps.store.snapshots, volume, bytes);
+    }
   }
 
   /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */

@@ -26,7 +26,7 @@ import type { VolumeKey } from '../volumes/records/volume-records.js';
 import { activeReplica, replicaOf } from '../volumes/records/volume.js';
 import { CLONE_OPERATION, originOf } from '../volumes/service/cloning.js';
 import { rejectIfTooManyVolumes } from '../volumes/storing/storing.js';
-import { checkScheduleOfClone } from './schedule-limits.js';
+import { checkScheduleOfNewVolume } from './schedule-limits.js';
 import { missingSnapshotError, type SnapshotService } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
 
@@ -160,7 +160,7 @@ function originGoneError({ from }: VolumeRecord): AppError {
 const copy: CloneStep = async (ctx, deps, clone, pending) => {
   const { grower, records, snapshotSpace, store, targets } = deps;
   const source = await findSource(deps, clone, pending);
-  await checkScheduleOfClone(store.snapshots, pending.volume, source.allocatedBytes);
+  await checkScheduleOfNewVolume(store.snapshots, pending.volume, source.allocatedBytes);
   const adapt = (now: VolumeRecord) =>
     // The origin may have grown since the create.
     withReplacedData(withGrownReplica(now, source.sizeBytes, 1), source.fileSystemBytes ?? source.sizeBytes);

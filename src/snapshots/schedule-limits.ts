@@ -74,21 +74,21 @@ async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promis
 }
 
 /**
- * Checks the schedule of a clone, on the host that is about to copy `dataBytes` for it.
+ * Checks the schedule of a clone or an import, on the host that is about to copy `dataBytes` for it.
  * @throws `conflict`
  */
-export async function checkScheduleOfClone(
+export async function checkScheduleOfNewVolume(
   snapshots: Snapshots,
-  clone: VolumeRecord,
+  volume: VolumeRecord,
   dataBytes: number,
 ): Promise<void> {
-  if (clone.snapshotSchedule === '') return;
-  const cost = await snapshots.estimateIn(activeReplica(clone).pool, dataBytes);
+  if (volume.snapshotSchedule === '') return;
+  const cost = await snapshots.estimateIn(activeReplica(volume).pool, dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
   throw new AppError(
     'conflict',
-    `a schedule would take no snapshot of volume ${clone.name} while it is in use: ${describeLongHold(cost)}. Create it without the ` +
-      `option snapshots, and set that later. ${remedyForLongHold(clone.name, cost)}`,
+    `a schedule would take no snapshot of volume ${volume.name} while it is in use: ${describeLongHold(cost)}. Create it without the ` +
+      `option snapshots, and set that later. ${remedyForLongHold(volume.name, cost)}`,
   );
 }
 

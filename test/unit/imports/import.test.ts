@@ -1,5 +1,5 @@
 /** Imports on a host in memory. The project `shop` has the local volumes `shop_db` and `shop_files`. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { reserveOf } from '../../../src/dataplane/store/pool-space.js';
 import { AppError } from '../../../src/errors.js';
 import type { Directories } from '../../../src/imports/directories.js';
@@ -493,6 +493,17 @@ it('copies nothing if the pool has no room for all volumes together', async () =
   host.hosts.one.plane.world.otherBytes = DISK_BYTES - free;
   expect((await end(host, importShop(host))).error).toContain('has room for 5');
   expect(jobs).not.toContain('copy');
+  await expectUnchanged(host);
+});
+
+it('copies nothing if the given schedule would take no snapshot of the files', async () => {
+  const host = await start();
+  const estimate = vi
+    .spyOn(host.hosts.one.plane.store.snapshots, 'estimateIn')
+    .mockResolvedValue({ isInstant: false, copyBytes: GIB, holdMs: 5000 });
+  const { error } = await end(host, importVolume(host, { options: { snapshots: 'daily:7' } }));
+  expect(error).toContain('a schedule would take no snapshot of volume shop_db');
+  expect(estimate).toHaveBeenCalledWith('default', 'db'.length);
   await expectUnchanged(host);
 });
 
