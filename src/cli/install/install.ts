@@ -2,7 +2,7 @@
 import { chmod, copyFile, cp, mkdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { isSea } from 'node:sea';
-import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
+import type { ClusterMessage, HealthMessage, PoolProblemsMessage } from '../../admin/messages.js';
 import { asList, asObject, asText } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
@@ -59,9 +59,19 @@ export const installPlugin: Run<InstallOptions> = async (call, context) => {
   // Contexts exist only with CLUSTER_API=on, so a failure is normal.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   await writeContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
-  const text = `the plugin openebs ${health.version} is running. To create a volume: docker volume create -d openebs -o size=10G NAME\n`;
-  return { document: { version: health.version }, text };
+  return { document: { version: health.version }, text: await describeInstalled(context, health.version) };
 };
+
+/** Warns of each problem of the pools, such as a state directory in memory, and returns the last line of the output. */
+export async function describeInstalled(context: CommandContext, version: string): Promise<string> {
+  const answer = await context.admin.get<PoolProblemsMessage>('/v1/pools/problems').catch(() => null);
+  const problems = answer?.problems ?? [];
+  for (const problem of problems) context.printError(`warning: ${problem}\n`);
+  const running = `the plugin openebs ${version} is running`;
+  return problems.length > 0
+    ? `${running}, but its pools have problems: see above\n`
+    : `${running}. To create a volume: docker volume create -d openebs -o size=10G NAME\n`;
+}
 
 /**
  * If the command is interrupted while it replaces the plugin, the plugin can stay disabled. So the first signal only prints a

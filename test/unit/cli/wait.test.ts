@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { type CommandContext, exitCodes, Failure } from '../../../src/cli/command.js';
-import { untilUsable } from '../../../src/cli/install/install.js';
+import { describeInstalled, untilUsable } from '../../../src/cli/install/install.js';
 import { waitFor } from '../../../src/cli/wait.js';
 
 function contextWith(
@@ -51,4 +51,16 @@ it.each([
     () => ({ Config: { Env: ['PATH=/bin', `OPENEBS_IMAGE=${images.shift() ?? ''}`] } }),
   );
   expect((await untilUsable(context)).etcdImage).toBe(expected);
+});
+
+it('an installation advises no volume on a host whose state is in memory, and says why', async () => {
+  const printed: string[] = [];
+  const installWith = (...problems: string[]) =>
+    describeInstalled(
+      { ...contextWith(() => ({ problems })), printError: (text) => void printed.push(text) },
+      '1',
+    );
+  expect(await installWith()).toContain('docker volume create');
+  expect(await installWith('/var/lib/openebs is in memory')).toContain('its pools have problems');
+  expect(printed).toEqual(['warning: /var/lib/openebs is in memory\n']);
 });
