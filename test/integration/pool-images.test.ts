@@ -131,6 +131,18 @@ it('accepts the same file under a new path at once, and a copy when its note is 
   expect((await startPlugin()).mounts.failureOf('fast')?.message).toContain('may lack the last writes');
 });
 
+it('knows an image by its birth time if its inode number changes, and by that number without a birth time', async () => {
+  await (await startPlugin()).pools.create(ctx, 'fast', { sizeBytes }, isUnused);
+  const isMountedAfter = async (change: string) => {
+    unmount(paths.pool('fast'));
+    sh(`sed -i '2s/${change}/' ${paths.poolImageIds}/fast.id`);
+    return (await startPlugin()).mounts.isAvailable('fast');
+  };
+  expect(await isMountedAfter('.* /1 '), 'another inode').toBe(true);
+  expect(await isMountedAfter(' .*/ 0'), 'no birth time').toBe(true);
+  expect(await isMountedAfter('.*/1 0'), 'both').toBe(false);
+});
+
 it('accepts the image in a copy of the whole state directory', async () => {
   await (await startPlugin()).pools.create(ctx, 'fast', { sizeBytes }, isUnused);
   sh('fsfreeze -f $POOL; fsfreeze -u $POOL');

@@ -87,7 +87,7 @@ export async function rejectOtherImage(
   const [directory, file] = (await unlessMissing(readFile(paths.view(note), 'utf8')))?.split('\n') ?? [];
   // In a copy of the whole state directory, all files are new ones.
   if (file === undefined || directory !== (await identifyNotes(paths))) return;
-  if (file === image.birth) return;
+  if (isSameBirth(file, image.birth)) return;
   throw new AppError(
     'unavailable',
     `${image.onHost} is not the file that this host has mounted last, and may lack the last writes. Bring that file back, for example ` +
@@ -112,4 +112,10 @@ async function identifyNotes(paths: HostPaths): Promise<string> {
 /** The inode number alone is not enough: the first file on each new disk has the same one. */
 function birthOf({ ino, birthtimeNs }: BigIntStats): string {
   return `${String(BigInt.asUintN(64, ino))} ${String(birthtimeNs)}`;
+}
+
+/** Some file systems number their files anew at each mount, and a newer kernel can tell a birth time that the former one did not. */
+function isSameBirth(noted: string, found: string): boolean {
+  const [[notedInode, notedNs], [inode, bornNs]] = [noted.split(' '), found.split(' ')];
+  return notedNs === '0' || bornNs === '0' ? notedInode === inode : notedNs === bornNs;
 }

@@ -46,9 +46,10 @@ class HostStorage {
       const upper = mount.superOptions.find((option) => option.startsWith('upperdir='));
       return this.#ofLowerPath(upper?.slice('upperdir='.length) ?? '', depth);
     }
-    // btrfs has no block device with its number.
-    const device = await readlink(this.#sys('dev/block', mount.device)).catch(() => mount.source);
-    return this.ofDevice(device, depth);
+    const device = await readlink(this.#sys('dev/block', mount.device)).catch(() => null);
+    if (device !== null) return this.ofDevice(device, depth);
+    // btrfs has no block device with its number. The source of ZFS or NFS is a name that a user has chosen.
+    return mount.source.startsWith('/dev/') ? this.ofDevice(mount.source, depth) : null;
   }
 
   /** Like `ofPath`, for a block device. */

@@ -73,6 +73,7 @@ it.each([
 it.each([
   [[`${POOL} xfs /dev/sdb`]],
   [[`${POOL} xfs /dev/loop2`]],
+  [[`${POOL} zfs tank/ram1`]],
   [[`${POOL} tmpfs openebs-volatile`]],
   [[`${POOL} tmpfs none`, `${POOL} ext4 /dev/sdb`]],
   [['/var/lib tmpfs none', '/var/lib/openebs ext4 /dev/sdb']],
