@@ -124,7 +124,7 @@ export class RollbackReplicas {
   }
 
   /**
-   * Builds the new data beside the present one, which containers may still use. If the pool copies snapshots and has no room for
+   * Builds the new data beside the present one, which containers may still use. If the pool has no room for
    * that, it builds nothing: `replace` then exchanges the data with the snapshot.
    * @throws `no_space`; what `chooseSnapshot` throws; `conflict` if the data is lost
    */
@@ -169,12 +169,11 @@ export class RollbackReplicas {
    * it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
-    const { events, store, summaries, work } = this.#deps;
+    const { events, summaries, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
     // The pool may have room by now, or a restart has discarded the new data.
-    const mayExchange =
-      !this.#claims.has(volume.id) && !(await store.snapshots.sharesBlocks(replicaOf(volume).pool));
+    const mayExchange = !this.#claims.has(volume.id) && !isShared(volume);
     const isExchange = mayExchange && (await this.#prepare(ctx, volume, rollback, progress)) === 'exchange';
     let result: ReplicaResult;
     try {

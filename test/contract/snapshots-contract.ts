@@ -9,6 +9,7 @@ export interface SnapshotsUnderTest {
   readonly store: Store;
   readonly pool: string;
   readonly sharesBlocks: boolean;
+  readonly isCeph?: boolean;
   /** Writes a short text into the data, as a container would. */
   write(replica: ReplicaKey, text: string): unknown;
   read(replica: ReplicaKey): string | Promise<string>;
@@ -239,14 +240,14 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       });
     });
 
-    it('exchange the data with a snapshot in a full pool, in both directions, unless they share blocks', async () => {
+    it('exchange the data with a snapshot in a full pool, in both directions, except in Ceph', async () => {
       const exchange = (name: string, keepAs: string, replica: Replica) => {
         const kept = labelOf(keepAs, { kind: 'rollback', exchangedWith: { name, fileSystemBytes: MIB } });
         return store.snapshots.rollBack(ctx, replica, { name, kept, progress: ignore });
       };
       for (const name of ['a', 'b']) await take(name);
-      expect(await store.snapshots.canExchange(ctx, one, 'a')).toBe(!world.sharesBlocks);
-      if (world.sharesBlocks) return;
+      expect(await store.snapshots.canExchange(ctx, one, 'a')).toBe(world.isCeph !== true);
+      if (world.isCeph === true) return;
       await expect(store.snapshots.canExchange(ctx, one, 'missing')).rejects.toMatchObject({
         code: 'not_found',
       });

@@ -126,7 +126,6 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       await effect(`deleteSnapshot ${volumeId}`, () => world.snapshots.set(volumeId, others()));
     },
     canExchange(_ctx, { volumeId }, name) {
-      if (world.sharesBlocks) return Promise.resolve(false);
       return find(volumeId, name) ? Promise.resolve(true) : Promise.reject(missingSnapshot(name));
     },
     async prepareRollBack(_ctx, { pool, volumeId }, name, progress) {

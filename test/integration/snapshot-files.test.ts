@@ -462,6 +462,48 @@ it('a snapshot is not exchanged if it is damaged, or if its file has another nam
   expect(await snapshots.canExchange(ctx, replica, 'b')).toBe(false);
 });
 
+// btrfs reports an extent as shared while any part of it is.
+it.each([
+  ['xfs', 4 * MIB],
+  ['btrfs', 8 * MIB],
+])(
+  'in a pool on %s, a snapshot is exchanged only if the volume then shares no more blocks than now',
+  async (pool, overwrittenBytes) => {
+    const replica = await create(pool);
+    writeAt(replica, randomBytes(8 * MIB), 8 * MIB);
+    host.write(replica, 'old');
+    for (const name of ['a', 'b']) await take(replica, name);
+    writeAt(replica, randomBytes(overwrittenBytes), 8 * MIB);
+    host.write(replica, 'live');
+    const { sharedBytes } = await store.claims.count(replica);
+    expect(await snapshots.canExchange(ctx, replica, 'a')).toBe(false);
+    await snapshots.delete(ctx, replica, 'b');
+    // xfs frees the blocks of a deleted file in the background, and a freeze waits for that.
+    for (const flag of ['--freeze', '--unfreeze']) run('fsfreeze', flag, host.directoryOf(pool));
+    expect(await snapshots.canExchange(ctx, replica, 'a')).toBe(true);
+    await exchange(replica, 'a');
+    expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+    expect((await store.claims.count(replica)).sharedBytes).toBe(sharedBytes);
+  },
+);
+
+it('an exchange on a disk without a free block keeps both versions, and needs only a few', async () => {
+  const replica = await create('small');
+  host.write(replica, 'old');
+  await take(replica, 'a');
+  host.write(replica, 'live');
+  const filler = join(host.directoryOf('small'), 'filler');
+  onTestFinished(() => {
+    fs.rmSync(filler);
+  });
+  run('sh', '-c', `fallocate -l 1G ${filler} 2>&1; cat /dev/zero 2>&1 >> ${filler}; sync -f ${filler}`);
+  await expect(exchange(replica, 'a')).rejects.toMatchObject({ code: 'no_space' });
+  expect([host.read(replica), readText(fileOf(replica, 'a'))]).toEqual(['live', 'old']);
+  run('sh', '-c', `truncate -s -64K ${filler}; sync -f ${filler}`);
+  await exchange(replica, 'a');
+  expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+});
+
 it('an exchange waits for a clone that copies its snapshot', async () => {
   const replica = await create('ext4');
   await take(replica, 'a');

@@ -64,7 +64,7 @@ export interface Snapshots {
   delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
   /**
    * True if `rollBack` can exchange the data with this snapshot instead of copying it, which needs no space (`exchangedWith`). False
-   * in a pool that shares blocks.
+   * if the replica would then share more blocks than now, and always in Ceph.
    * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged. In a full Ceph, `no_space`
    */
   canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean>;

@@ -71,6 +71,7 @@ function startSnapshots(pool = 'ceph'): SnapshotsUnderTest {
     store: host.startStore(),
     pool,
     sharesBlocks: true,
+    isCeph: true,
     write: (replica, text) => host.write(replica, text),
     read: (replica) => host.read(replica),
     use: (replica) => host.use(replica),

@@ -93,3 +93,27 @@ test('a thick volume can use all of its space after a snapshot, even if another 
   await host.ok('rm', '-f', 'on-db');
   await runOn(host, 'db', `${verifyAll}; rm /data/big; touch /data/more`);
 });
+
+test.each([
+  ['thin', '1G'],
+  ['thick', '600M'],
+])(
+  'a %s volume that has overwritten its data is rolled back without room for a third copy',
+  async (provision, size) => {
+    await createVolume(host, 'db', { provision, size });
+    await startIdle(host, 'on-db', 'db');
+    await inside(host, 'on-db', overwriteAll(1));
+    const read = () => inside(host, 'on-db', `${verifyAll}; cat /data/word`);
+    await inside(host, 'on-db', 'echo old > /data/word');
+    await ok('snapshot create db before');
+    await inside(host, 'on-db', overwriteAll(2));
+    await inside(host, 'on-db', 'echo new > /data/word');
+    await host.shellOk(`fallocate -l $(($(df -m --output=avail ${POOL} | tail -1) - 280))M ${POOL}/filler`);
+
+    const printed = await ok('snapshot rollback db@before --restart');
+    expect(printed).toContain('db@before became the live data');
+    expect(await read()).toBe('old');
+    await ok(`snapshot rollback ${/db@before-rollback-[\d-]+/.exec(printed)?.[0] ?? ''} --restart`);
+    expect(await read()).toBe('new');
+  },
+);

@@ -301,10 +301,11 @@ it.each([true, false])('claims the space of the new data until the end; canceled
   expect(release).toHaveBeenCalledOnce();
 });
 
-it('changes no volume and stops no container if the pool of one volume is full', async () => {
+it('changes no volume and stops no container if one volume has no room, and cannot be exchanged', async () => {
   const cluster = await start();
   await cluster.run('one', 'app', 'db');
   cluster.hosts.two.plane.world.fullPool = true;
+  vi.spyOn(cluster.hosts.two.plane.store.snapshots, 'canExchange').mockResolvedValue(false);
   const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
   expect([state, error]).toEqual(['failed', expect.stringContaining('pool default')]);
   expect([await contents(cluster), cluster.actions]).toEqual([['new', 'new'], []]);
@@ -385,6 +386,14 @@ it('exchanges only a volume without room for a copy with its snapshot, says so, 
   expect(await contents(cluster)).toEqual(['new', 'new']);
   await rollBack(cluster, { volumes, snapshot: 'second', keepAs: 'third' });
   expect(await contents(cluster)).toEqual(['old', 'old']);
+});
+
+it('also exchanges in a pool that shares blocks, if that cannot reserve the space to overwrite them', async () => {
+  const cluster = await start();
+  const { snapshotSpace } = cluster.plugin('one').deps;
+  vi.spyOn(snapshotSpace, 'reserve').mockRejectedValue(new AppError('no_space', 'the pool is full'));
+  expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
+  expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['old', ['kept']]);
 });
 
 it('keeps the snapshot if the copy fails for another reason than space', async () => {

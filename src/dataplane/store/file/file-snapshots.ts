@@ -46,7 +46,7 @@ import { verify } from './verification.js';
 import { Shelf, type Unfinished } from './workshop.js';
 
 /** The requests to the mounter that snapshots need. */
-export type SnapshotMounter = Pick<Mounter, 'canShareBlocks' | 'lockFile' | 'measureFile'>;
+export type SnapshotMounter = Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile' | 'measureFile'>;
 
 interface Parts extends RollbackParts {
   readonly mounter: SnapshotMounter;
@@ -212,8 +212,7 @@ export class FileSnapshots implements Snapshots {
     await workshop.erase(replica.pool, remains);
   }
 
-  async canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean> {
-    if (await this.sharesBlocks(replica.pool)) return false;
+  canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean> {
     return this.#turns.run(replica.volumeId, ctx.signal, () => canExchange(this.#parts, replica, name));
   }
 

@@ -176,8 +176,8 @@ async function maintain(ctx: Ctx, { paths, mounter }: FileStoreOptions, replica:
 function rethrowLostSpace(pool: string, reason: unknown): never {
   if (!hasCode(reason, 'no_space')) throw reason;
   const text =
-    `the volume has provision=thick, but has lost disk space (fstrim, or a copy of its backing file), and pool ${pool} has too ` +
-    'little to give it back: free some space on its disk';
+    `the volume has provision=thick, but has lost disk space (fstrim, a copy of its backing file, or a rollback without room for a ` +
+    `copy), and pool ${pool} has too little to give it back: free some space on its disk, or remove snapshots that you no longer need`;
   throw new AppError('no_space', text, { cause: reason });
 }
 

@@ -39,7 +39,7 @@ import type { Shelf, Unfinished, Workshop } from './workshop.js';
 /** What a rollback works with. */
 export interface RollbackParts {
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'canShareBlocks' | 'lockFile'>;
+  readonly mounter: Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile'>;
   readonly workshop: Workshop;
   /** By volume ID. */
   readonly prepared: Shelf<NextData>;
@@ -94,13 +94,20 @@ async function finishExchange(paths: Pools, replica: Replica, kept: Snapshot): P
 
 /** Checks a snapshot for an exchange (`Snapshots.canExchange`). No rollback of the replica may run meanwhile. */
 export async function canExchange(parts: RollbackParts, replica: Replica, name: string): Promise<boolean> {
-  const { paths, workshop } = parts;
+  const { paths, mounter, workshop } = parts;
+  const { pool } = replica;
   const { source } = await readOrder(paths, replica, name);
   // What a crash has left takes space, and may have other names for both files.
   await dropPendingRollbacks(paths, replica);
-  await workshop.sweep(replica.pool);
+  await workshop.sweep(pool);
   // Containers would also write into a copy that somebody has made with hard links.
-  return (await readFromPool(replica.pool, () => lstat(source))).nlink === 1;
+  if ((await readFromPool(pool, () => lstat(source))).nlink > 1) return false;
+  if (!(await onPool(pool, () => mounter.canShareBlocks(path.dirname(source))))) return true;
+  // The pool has reserved space to overwrite what the live data shares, and no more. That count comes first: writers lower both.
+  const count = (file: string) => mounter.countBlocks(file).catch(() => null);
+  const live = await count(paths.view(backingFile(paths, replica)));
+  const next = await count(source);
+  return live !== null && next !== null && next.shared <= live.shared;
 }
 
 /** Deletes the directories that rollbacks have left, and that are no snapshots. No rollback of the replica may run meanwhile. */
