@@ -4,14 +4,16 @@
  */
 import type { Ctx } from '../context.js';
 import { dataBytesOf } from '../dataplane/store/snapshots.js';
-import { AppError, hasCode } from '../errors.js';
+import { AppError } from '../errors.js';
 import { copiesKeptForDrops } from '../lib/sharp-drops.js';
+import { few } from '../lib/text.js';
+import { ShortageError } from '../volumes/space/snapshot-space.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import type { ProjectUpdateRequest } from './project-requests.js';
 import { removeSnapshot } from './removal.js';
 import { findInTrash, UsabilityCheck } from './usability.js';
-import { isPartOf, knownVolume } from './volume-operations.js';
+import { findSnapshot, isPartOf, knownVolume } from './volume-operations.js';
 
 /** Updates that follow each other within this time are a series, such as a bad update and the attempts to repair it. */
 const SERIES_GAP_MS = 6 * 3_600_000;
@@ -61,43 +63,78 @@ export async function requireRoom(
   await removeOldUpdates(ctx, deps, project, keep);
   const cause = await findShortage(ctx, deps, volumes);
   if (cause === null) return;
-  const { manifests } = await deps.files.list(project);
-  const ofRollbacks = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
-  const remedy = adviseOnRoom(project, await surveyAutomatic(ctx, deps, project), ofRollbacks);
-  throw new AppError('no_space', [cause.message, ...remedy].join('. '), { cause });
+  throw new AppError('no_space', `${cause.message}. ${await adviseOnRoom(ctx, deps, project, cause)}`, {
+    cause,
+  });
 }
 
 async function findShortage(
   ctx: Ctx,
   { snapshots }: ProjectDeps,
   volumes: readonly string[],
-): Promise<AppError | null> {
+): Promise<ShortageError | null> {
   try {
     await snapshots.checkSpace(ctx, volumes);
     return null;
   } catch (reason) {
-    if (!hasCode(reason, 'no_space')) throw reason;
+    if (!(reason instanceof ShortageError)) throw reason;
     return reason;
   }
 }
 
-/** Advises the smallest loss: a lower number if that deletes something, and only otherwise a snapshot that retention spares. */
-function adviseOnRoom(project: string, automatic: Automatic, ofRollbacks: readonly Manifest[]): string[] {
+/** Advises the smallest loss that frees enough: a lower number, and only otherwise snapshots that retention spares. */
+async function adviseOnRoom(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  shortage: ShortageError,
+): Promise<string> {
+  const automatic = await surveyAutomatic(ctx, deps, project);
   const { all, irreplaceable } = automatic;
-  const expendable = beyondNumber(automatic, 1).find((one) => !irreplaceable.has(one));
-  if (expendable) {
-    const keep = all.length - all.indexOf(expendable) - 1;
-    return [
-      `Or set the option keep of the provider to ${String(keep)} or less, which deletes snapshot ${expendable.name}`,
-    ];
+  const isReplaceable = (one: Manifest) => !irreplaceable.has(one);
+  const expendable = await firstThatFree(
+    ctx,
+    deps,
+    shortage,
+    beyondNumber(automatic, 1).filter(isReplaceable),
+  );
+  const last = expendable.at(-1);
+  if (last) {
+    const keep = all.length - all.indexOf(last) - 1;
+    return `Or set the option keep of the provider to ${String(keep)} or less, which deletes snapshot ${few(expendable.map(({ name }) => name))}`;
   }
-  const oldest = all.find((one) => !irreplaceable.has(one)) ?? all[0];
+  const { manifests } = await deps.files.list(project);
   // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
-  const names = [...(oldest ? [oldest] : []), ...ofRollbacks].map(({ name }) => name).join(' ');
-  if (names === '') return [];
-  return [
-    `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`,
-  ];
+  const ofRollbacks = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
+  const spared = await firstThatFree(ctx, deps, shortage, [...all.filter(isReplaceable), ...ofRollbacks]);
+  if (spared.length === 0) return 'The snapshots that the project could give up would not free enough';
+  const names = spared.map(({ name }) => name).join(' ');
+  return `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`;
+}
+
+/** Returns as many of the candidates as take the missing space in that pool; none if all of them take less. */
+async function firstThatFree(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { missingBytes, pool }: ShortageError,
+  candidates: readonly Manifest[],
+): Promise<Manifest[]> {
+  const isInPool = (volume: SavedVolume) =>
+    knownVolume(deps, volume)?.replicas.some((replica) => replica.pool === pool) === true;
+  const chosen: Manifest[] = [];
+  let freedBytes = 0;
+  for (const manifest of candidates) {
+    const parts = await Promise.all(
+      volumesWithSnapshot(manifest)
+        .filter(isInPool)
+        .map((volume) => findSnapshot(ctx, deps, manifest, volume)),
+    );
+    const bytes = parts.reduce((sum, part) => sum + (part?.allocatedBytes ?? 0), 0);
+    if (bytes > 0) chosen.push(manifest);
+    freedBytes += bytes;
+    if (freedBytes >= missingBytes) return chosen;
+  }
+  return [];
 }
 
 /** Returns those before the newest `keep`, without the first of the last series and the newest usable one. */

@@ -7,6 +7,7 @@ import type { Link } from '../link/link.js';
 import type { OperationKind } from '../operations/operation.js';
 import type { OperationRecord } from '../state/records.js';
 import type { CheckSchedule } from '../volumes/service/update.js';
+import { ShortageError } from '../volumes/space/snapshot-space.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import { attemptPrivateSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
@@ -90,8 +91,10 @@ async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<
 
 async function checkSpace(ctx: Ctx, deps: SnapshotDeps, names: readonly string[]): Promise<void> {
   const volumes = await Promise.all(names.map((name) => findVolume(ctx, deps, { name })));
-  for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume)))
-    await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
+  for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume))) {
+    const shortage = await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
+    if (shortage) throw new ShortageError(shortage.message, shortage.pool, shortage.missingBytes);
+  }
 }
 
 async function begin(

@@ -124,12 +124,17 @@ export const estimateRoute: RequestRoute<VolumeKey, SnapshotCost> = {
   timeoutMs: ANSWER_MS,
 };
 
-/** Checks that the pools have the space for a snapshot of all these volumes. */
-export const checkSpaceRoute: RequestRoute<VolumeKey[], undefined> = {
+const shortage = z.object({ message: z.string(), pool: z.string(), missingBytes: z.number() });
+
+/** A `ShortageError` as an answer, because the link carries only the code and the message of an error. */
+export type Shortage = z.infer<typeof shortage>;
+
+/** Checks that the pools have the space for a snapshot of all these volumes. Answers null if they have. */
+export const checkSpaceRoute: RequestRoute<VolumeKey[], Shortage | null> = {
   name: 'snapshot-check-space',
   action: 'check the space for a snapshot on',
   input: z.array(volume),
-  output: nothing,
+  output: shortage.nullable(),
   timeoutMs: 60_000,
 };
 

@@ -17,7 +17,7 @@ export interface SnapshotService {
   estimate(ctx: Ctx, volumes: readonly string[]): Promise<SnapshotCost>;
   /**
    * Checks that the pools have the space for one snapshot of all these volumes now.
-   * @throws `no_space`
+   * @throws `no_space`, as a `ShortageError` if the missing amount is known
    */
   checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;
   /**

@@ -8,7 +8,7 @@ import { failPoint } from '../lib/fail-points.js';
 import type { LinkRoutes } from '../link/link.js';
 import type { VolumeRecord } from '../state/records.js';
 import { replicaOf } from '../volumes/records/volume.js';
-import type { Room } from '../volumes/space/snapshot-space.js';
+import { type Room, ShortageError } from '../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../volumes/using/write-pauses.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume } from './hosts.js';
@@ -29,6 +29,7 @@ import {
   type Preparation,
   prepareRoute,
   renewCaptureRoute,
+  type Shortage,
 } from './routes.js';
 import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
 import { missingSnapshotError } from './snapshot-service.js';
@@ -48,7 +49,7 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): Priv
   link.serveRequest(life, estimateRoute, async (ctx, { input }) =>
     snapshots.estimate(ctx, replicaOf(await findVolume(ctx, deps, input))),
   );
-  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => checkSpace(ctx, deps, input).then(nothing));
+  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, deps, input));
   link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
     const volume = await findVolume(ctx, deps, input);
     (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
@@ -69,13 +70,21 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): Priv
 }
 
 /** Keeps each reservation to the end, because the volumes may be in one pool. */
-async function checkSpace(ctx: Ctx, deps: StoringDeps, volumes: readonly VolumeKey[]): Promise<void> {
+async function findShortage(
+  ctx: Ctx,
+  deps: StoringDeps,
+  volumes: readonly VolumeKey[],
+): Promise<Shortage | null> {
   const rooms: Room[] = [];
   try {
     for (const key of volumes) {
       const volume = await findVolume(ctx, deps, key);
       rooms.push(await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
     }
+    return null;
+  } catch (reason) {
+    if (!(reason instanceof ShortageError)) throw reason;
+    return { message: reason.message, pool: reason.pool, missingBytes: reason.missingBytes };
   } finally {
     for (const room of rooms) room.release();
   }

@@ -181,7 +181,10 @@ it('a schedule takes at most half of the free space, and a refusal names the tra
   const routine = world.space.reserve(ctx, { action: 'snapshot', volume: small, isRoutine: true });
   await expect(routine).rejects.toThrow('at most half');
   const refused = world.snapshot(large, 'one');
-  await expect(refused).rejects.toMatchObject({ code: 'no_space' });
+  await expect(refused).rejects.toMatchObject({
+    code: 'no_space',
+    missingBytes: expect.closeTo(8 * MIB, -6) as unknown,
+  });
   await expect(refused).rejects.toThrow('Free 8 MiB in the trash');
   await world.snapshot(small, 'one');
 });

@@ -14,6 +14,7 @@ import { ProjectService } from '../../src/projects/project-service.js';
 import { HASH_LABEL } from '../../src/projects/saved-container.js';
 import type { OperationRecord } from '../../src/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { ShortageError } from '../../src/volumes/space/snapshot-space.js';
 import { stub } from '../support/stub.js';
 import { FakeProjectEngine } from './project-engine.js';
 import {
@@ -90,6 +91,8 @@ export class ProjectHost {
   usedBytes = 2 ** 30;
   /** How many snapshots of `data` fit into the pool. */
   room = Infinity;
+  /** What the pool lacks without that room. The snapshot of a volume takes 1 GiB. */
+  missingBytes = 2 ** 30;
   /** Volumes whose rollback has no room for a copy. */
   exchanges: readonly string[] = [];
   /** Runs where a rollback copies the data. */
@@ -293,7 +296,7 @@ export class ProjectHost {
         checkSpace: () =>
           all('data').length < this.room
             ? Promise.resolve()
-            : Promise.reject(new AppError('no_space', 'no room')),
+            : Promise.reject(new ShortageError('no room', 'default', this.missingBytes)),
         begin: (caller, { subject, volumes, name = '', project = '' }) =>
           operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project } }),
         list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),

@@ -50,6 +50,18 @@ export interface Room extends Disposable {
   release(): void;
 }
 
+/** A refusal that says how much a deletion would have to free. */
+export class ShortageError extends AppError {
+  readonly pool: string;
+  readonly missingBytes: number;
+
+  constructor(message: string, pool: string, missingBytes: number) {
+    super('no_space', message);
+    this.pool = pool;
+    this.missingBytes = missingBytes;
+  }
+}
+
 /** What to claim, and how much of that is not claimed yet. */
 interface Demand extends ClaimedBytes {
   readonly newBytes: number;
@@ -160,8 +172,9 @@ export class SnapshotSpace {
   }
 
   async #refusal(need: Request, bytes: ClaimedBytes, missingBytes: number): Promise<AppError> {
-    const { code, message } = refusal(need, bytes, missingBytes);
-    return new AppError(code, message + (await this.#deps.trash.hint(need.replica.pool, missingBytes)));
+    const { pool } = need.replica;
+    const hint = await this.#deps.trash.hint(pool, missingBytes);
+    return new ShortageError(describeRefusal(need, bytes, missingBytes) + hint, pool, missingBytes);
   }
 }
 
@@ -205,11 +218,11 @@ const ACTIONS = {
   move: 'move volume',
 };
 
-function refusal(
+function describeRefusal(
   { action, name, replica: { pool }, isRoutine }: Request,
   bytes: ClaimedBytes,
   missingBytes: number,
-): AppError {
+): string {
   const purpose =
     bytes.copyBytes > 0
       ? `a copy of ${formatSize(bytes.copyBytes)}`
@@ -219,8 +232,5 @@ function refusal(
     isRoutine === true
       ? `pool ${pool} has too little free space, and a schedule takes at most half of it`
       : `pool ${pool} needs ${formatSize(missingBytes)} more free space, to have room for ${purpose}`;
-  return new AppError(
-    'no_space',
-    `cannot ${ACTIONS[action]} ${name}: ${cause}. Remove snapshots or volumes, or make the pool larger`,
-  );
+  return `cannot ${ACTIONS[action]} ${name}: ${cause}. Remove snapshots or volumes, or make the pool larger`;
 }

@@ -5,6 +5,7 @@ import type { FailPoint } from '../../../src/lib/fail-points.js';
 import type { SnapshotRequest } from '../../../src/snapshots/snapshot-service.js';
 import { keys } from '../../../src/state/keys.js';
 import type { OperationRecord } from '../../../src/state/records.js';
+import { ShortageError } from '../../../src/volumes/space/snapshot-space.js';
 import { type Node, NODES, SnapshotCluster } from '../../fakes/snapshot-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';
@@ -115,6 +116,15 @@ describe('a snapshot', () => {
     expect(operation).toMatchObject({ state: 'failed', error: 'the pool is full' });
     expect([await names('db'), await names('files')]).toEqual([[], []]);
     expectNothingLeft();
+  });
+
+  it('is refused with the amount that the pool of another host lacks', async () => {
+    await create('db', 'one');
+    const shortage = new ShortageError('the pool is full', 'default', 4096);
+    vi.spyOn(cluster.plugin('one').deps.snapshotSpace, 'reserve').mockRejectedValueOnce(shortage);
+    const check = () => cluster.on('two', ({ snapshots }) => snapshots.service.checkSpace(ctx, ['db']));
+    await expect(check()).rejects.toMatchObject({ code: 'no_space', pool: 'default', missingBytes: 4096 });
+    await check();
   });
 
   it('waits its turn, and gets a name of its own', async () => {
