@@ -51,5 +51,7 @@ export function nameByTime(time: Date, taken: ReadonlySet<string>, prefix = ''):
  */
 export function adviseOnData(references: readonly string[]): string {
   const commands = references.map((reference) => `"docker openebs snapshot rollback --restart ${reference}"`);
-  return commands.length === 0 ? '' : `To roll back only the data, run ${commands.join(' and ')}`;
+  return commands.length === 0
+    ? ''
+    : `To roll back only the data of ${commands.length === 1 ? 'this volume' : 'these volumes'}, and nothing else, run ${commands.join(' and ')}`;
 }

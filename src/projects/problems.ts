@@ -42,7 +42,7 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
       : `its newest snapshot ${name}`;
   const what =
     usable === 'no'
-      ? `${which} cannot be used: ${obstacles.join('; ')}`
+      ? `${which} cannot be used: ${[...obstacles, ...warnings].join('; ')}`
       : `${which} is at risk: ${warnings.join('; ')}`;
   const removal = `If you no longer need its data, delete it: docker openebs project rm ${project} ${name}`;
   const todo = usable === 'no' ? [adviseOnData(intactParts), removal].filter(Boolean).join('. ') : '';

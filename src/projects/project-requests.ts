@@ -72,7 +72,7 @@ export interface Usability {
   readonly obstacles: readonly string[];
   /** What will be missing soon, would be skipped, or could not be checked. */
   readonly warnings: readonly string[];
-  /** The snapshots of its volumes that still exist, as `VOLUME@NAME`. */
+  /** The snapshots that still exist, as `VOLUME@NAME`, of the volumes that still have their names. */
   readonly intactParts: readonly string[];
 }
 
@@ -166,6 +166,8 @@ export interface BegunRollback {
   readonly preparations: readonly string[];
   /** The volumes that get the data of the snapshot. */
   readonly volumes: readonly string[];
+  /** A rollback that has failed has made their snapshot their data. They keep what was written since. */
+  readonly finishedVolumes: readonly string[];
   /** The volumes of the snapshot that no longer exist. No container had them then. */
   readonly skippedVolumes: readonly string[];
   readonly setAside: readonly SetAsideVolume[];

@@ -380,11 +380,13 @@ function begunRollback(
     ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
   );
   const volumes = rolledBackVolumes(rollback).map(({ name }) => name);
+  const finishedVolumes = (kept.finished ?? []).map(({ name }) => name);
   return {
     operation,
     lacksOnlyFiles: false,
     preparations: [],
-    volumes,
+    volumes: volumes.filter((name) => !finishedVolumes.includes(name)),
+    finishedVolumes,
     skippedVolumes: ownVolumeNames(target).filter((name) => !volumes.includes(name)),
     setAside: setAsideVolumes(rollback),
     keptAs: kept.name,

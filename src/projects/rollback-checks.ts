@@ -9,7 +9,7 @@ import { isUnavailable } from '../volumes/records/liveness.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import { findInTrash, UsabilityCheck } from './usability.js';
-import { nameBeside } from './volume-names.js';
+import { nameOutOfTrash } from './volume-names.js';
 import { findVolume, knownVolume } from './volume-operations.js';
 
 type Now = Pick<Manifest, 'containers'>;
@@ -55,7 +55,10 @@ async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Pr
   const { intactParts, obstacles, usable, warnings } = await new UsabilityCheck(ctx, deps).of(target);
   if (usable === 'unknown') throw new AppError('unavailable', refusal(target, warnings.join('; ')).message);
   if (usable === 'no')
-    throw refusal(target, [obstacles.join('; '), adviseOnData(intactParts)].filter(Boolean).join('. '));
+    throw refusal(
+      target,
+      [[...obstacles, ...warnings].join('; '), adviseOnData(intactParts)].filter(Boolean).join('. '),
+    );
 }
 
 async function checkContainerNames(
@@ -132,14 +135,13 @@ async function rejectOtherUsers(
 /** If a newer volume has its name, it gets another one until the containers have stopped. */
 async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: SavedVolume): Promise<string> {
   const { id, name, spec } = volume;
-  const isTaken = deps.records.volume(name) !== null;
-  const newName = isTaken ? nameBeside(name, target.name) : name;
+  const newName = nameOutOfTrash(deps, target, volume);
   await deps.restoreVolume(ctx, id ?? '', newName).catch((reason: unknown) => {
     throw hasCode(reason, 'not_found')
       ? refusal(target, `its volume ${name} is no longer in the trash`)
       : reason;
   });
-  if (isTaken) return `took the former volume ${name} out of the trash, as ${newName}`;
+  if (newName !== name) return `took the former volume ${name} out of the trash, as ${newName}`;
   // The engine has forgotten the labels and options, by which Compose knows its volumes.
   await deps.engine.create(ctx, 'volumes', name, spec);
   return `took volume ${name} out of the trash`;

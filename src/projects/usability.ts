@@ -9,13 +9,14 @@ import type { ProjectDeps } from './deps.js';
 import { imagesOf, type Manifest, type SavedImage, type SavedVolume } from './manifest.js';
 import type { Usability } from './project-requests.js';
 import { isOwnNetwork } from './replacement.js';
+import { nameOutOfTrash } from './volume-names.js';
 import { isPartOf, knownVolume } from './volume-operations.js';
 
 /** What has become of one volume of a snapshot. */
 type VolumeState =
   /** `reference` names its snapshot for `snapshot rollback`. */
   | { readonly is: 'ready'; readonly reference: string }
-  | { readonly is: 'obstacle' | 'warning' | 'unknown'; readonly text: string };
+  | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'renamed'; readonly text: string };
 
 /** Checks the snapshots of one request. It asks about each image and volume once. */
 export class UsabilityCheck {
@@ -43,10 +44,12 @@ export class UsabilityCheck {
       volumes.flatMap((state) => (state.is === is && 'text' in state ? state.text : []));
     const obstacles = [...textsOf('obstacle'), ...missing];
     const unknown = textsOf('unknown');
+    // A rollback gives these volumes their names back, so they matter only if none is possible.
+    const renamed = obstacles.length > 0 ? textsOf('renamed') : [];
     return {
       usable: obstacles.length > 0 ? 'no' : unknown.length > 0 ? 'unknown' : 'yes',
       obstacles,
-      warnings: [...textsOf('warning'), ...unknown],
+      warnings: [...textsOf('warning'), ...renamed, ...unknown],
       intactParts: volumes.flatMap((state) => (state.is === 'ready' ? state.reference : [])),
     };
   }
@@ -77,7 +80,13 @@ export class UsabilityCheck {
     const reference = `${record.name}@${manifest.name}`;
     try {
       const all = await unlessAborted(this.snapshotsOf(record.name), this.#limited.signal);
-      if (all.some((snapshot) => isPartOf(manifest, snapshot))) return { is: 'ready', reference };
+      if (all.some((snapshot) => isPartOf(manifest, snapshot)))
+        return record.name === volume.name
+          ? { is: 'ready', reference }
+          : {
+              is: 'renamed',
+              text: `its volume ${volume.name} is now called ${record.name}, so that data is in ${reference}`,
+            };
       const isUsedUp = all.some(({ exchangedWith }) => exchangedWith?.name === manifest.name);
       const cause = isUsedUp
         ? 'is used up: a rollback without room for a copy has made it the live data'
@@ -100,12 +109,15 @@ export function findInTrash(deps: ProjectDeps, { id }: SavedVolume): DeletedVolu
   return restorableVolumes(deps).find(({ volume }) => volume.id === id);
 }
 
-function stateOfRemoved(deps: ProjectDeps, { containers }: Manifest, volume: SavedVolume): VolumeState {
+function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): VolumeState {
   const { records } = deps;
   const { id, isMounted, name } = volume;
   const deleted = findInTrash(deps, volume);
   if (deleted) {
-    const text = `its volume ${name} is in the trash, and its data is lost when that expires, at ${deleted.deletion.expiresAt} or earlier`;
+    const restore = `docker openebs volume restore ${deleted.volume.id} ${nameOutOfTrash(deps, manifest, volume)}`;
+    const text =
+      `its volume ${name} is in the trash, and its data is lost when that expires, at ${deleted.deletion.expiresAt} or earlier: ` +
+      `to keep it, run "${restore}"`;
     return { is: 'warning', text };
   }
   if (!records.complete || records.volumes().some((one) => one.id === id))
@@ -113,7 +125,7 @@ function stateOfRemoved(deps: ProjectDeps, { containers }: Manifest, volume: Sav
   const namesake = records.readableVolume(name) ? ` (the present volume ${name} is another one)` : '';
   const text = `its volume ${name} was removed, and is no longer in the trash${namesake}`;
   // Such as the volume of a service that the project had dropped before the snapshot.
-  const isSpare = !isMounted && containers.length > 0;
+  const isSpare = !isMounted && manifest.containers.length > 0;
   return isSpare ? { is: 'warning', text: `${text}: a rollback skips it` } : { is: 'obstacle', text };
 }
 

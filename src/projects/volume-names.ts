@@ -6,7 +6,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
-import { type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import type { SetAsideVolume } from './project-requests.js';
 import type { Rollback } from './replacement.js';
 import { findVolume } from './volume-operations.js';
@@ -15,8 +15,18 @@ import { findVolume } from './volume-operations.js';
 const MAX_STEM = 190;
 
 /** Returns the name for a volume whose own name another one needs. */
-export function nameBeside(volume: string, snapshot: string): string {
+function nameBeside(volume: string, snapshot: string): string {
   return `${volume.slice(0, MAX_STEM)}-${snapshot}`;
+}
+
+/** Returns a free name for a volume of the snapshot that leaves the trash: its own one if possible. */
+export function nameOutOfTrash(
+  { records }: ProjectDeps,
+  target: Manifest,
+  { id, name }: SavedVolume,
+): string {
+  const isFree = (wanted: string) => records.volumes().every((one) => one.name !== wanted);
+  return [name, nameBeside(name, target.name)].find(isFree) ?? nameBeside(name, id ?? '');
 }
 
 /** Returns the volumes of the snapshot that the rollback brings back, by their names in that snapshot. */

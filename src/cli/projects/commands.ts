@@ -94,7 +94,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
   const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
   const begun = await context.admin.post<BegunRollback>(`${PATH}/rollbacks`, request, CHANGE_TIMEOUT_MS);
-  const { keptAs, firstKeptAs, volumes, skippedVolumes, setAside } = begun;
+  const { keptAs, firstKeptAs, volumes, finishedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) context.printError(`${done}\n`);
   if (!begun.lacksOnlyFiles)
     context.printError(
@@ -103,6 +103,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   const { changed, problems, remark } = await finishRollback(context, project, begun);
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
+    finishedVolumes,
     skippedVolumes,
     setAside,
     changedFiles: changed,
@@ -142,7 +143,8 @@ async function finishRollback(
   return { ...restored, remark };
 }
 
-function notesOnVolumes({ lacksOnlyFiles, volumes, skippedVolumes, setAside }: BegunRollback): string[] {
+function notesOnVolumes(begun: BegunRollback): string[] {
+  const { keptAs, lacksOnlyFiles, volumes, finishedVolumes, skippedVolumes, setAside } = begun;
   const earlier =
     'the interrupted rollback had finished the data and the containers, so they stay as they are now. To roll them back again, repeat the command';
   return [
@@ -151,6 +153,13 @@ function notesOnVolumes({ lacksOnlyFiles, volumes, skippedVolumes, setAside }: B
         `the newer volume ${name} was another one than that of the snapshot: it is now ${newName}, and stays until you remove it`,
     ),
     ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${volume}`)),
+    ...setAside
+      .filter(({ name }) => volumes.includes(name))
+      .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),
+    ...finishedVolumes.map(
+      (volume) =>
+        `not rolled back again: volume ${volume}, which keeps what was written since the rollback that failed`,
+    ),
     ...skippedVolumes.map(
       (volume) => `not rolled back: volume ${volume}, which was removed and is no longer in the trash`,
     ),

@@ -344,7 +344,12 @@ describe('a rollback', () => {
     const { keptAs } = await beginRollback('good');
     await shop.settled();
     shop.engine.failing = '';
-    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs, skippedVolumes: [] });
+    expect(await succeeded(beginRollback('good'))).toMatchObject({
+      firstKeptAs: keptAs,
+      volumes: ['files'],
+      finishedVolumes: ['data'],
+      skippedVolumes: [],
+    });
     expect(stateOf()).toEqual(before);
     await succeeded(beginRollback(keptAs));
     expect(stateOf()).toEqual(after);
@@ -429,7 +434,7 @@ describe('a rollback after new volumes have taken the names', () => {
     await purge(shop.process.trashService.list().find(({ name }) => name === 'files')!.id);
     shop.engine.changes.length = 0;
     await expect(beginRollback('good', first)).rejects.toThrow(
-      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\)$/,
+      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\); [^;]*volume restore \w+ data-good"$/,
     );
     expect([shop.engine.changes, inTrash(), volumeNames()]).toEqual([[], ['data'], ['data', 'files']]);
   });
@@ -442,6 +447,13 @@ describe('a rollback after new volumes have taken the names', () => {
     );
     await succeeded(beginRollback('good', first));
     expect(stateOf().data).toEqual(['old rows', 'old files']);
+  });
+
+  it('leaves a volume alone that has the name which it would give to the former one', async () => {
+    await replaceVolumes();
+    await shop.createVolume('data-good', 'a clone');
+    await succeeded(beginRollback('good', first));
+    expect([stateOf().data, shop.contents.get('data-good')]).toEqual([['old rows', 'old files'], 'a clone']);
   });
 
   it('takes no volume from a stopped container outside of the project', async () => {
@@ -527,6 +539,17 @@ describe('a snapshot that cannot be used', () => {
     await expect(beginRollback('good', first)).rejects.toThrow(advice);
     shop.engine.images.set(old, {});
     await succeeded(beginRollback('good', first));
+  });
+
+  it('says how to save its volumes from the trash, and advises no rollback of a volume that the project does not use', async () => {
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    await replaceVolumes();
+    pruneAll();
+    const [, id = '', name = ''] = /volume restore (\w+) (data.*?)"/.exec((await problems()).join()) ?? [];
+    await shop.restoreVolume(id, name);
+    expect(await listed()).toMatchObject([{ usable: 'no', intactParts: [] }]);
+    await expect(beginRollback('good', first)).rejects.toThrow('that data is in data-good@good');
   });
 
   it('says so also if it was taken without containers', async () => {
@@ -865,6 +888,18 @@ describe('an update', () => {
     );
     expect(await snapshotNames()).toEqual(['manual', a, c]);
     expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+  });
+
+  it('advises only deletions that free what a full pool lacks', async () => {
+    const [a = '', b = '', c = '', d = ''] = await applyUpdates(['a', 'b', 'c', 'd'], 5);
+    const lacking = (gib: number) => {
+      [shop.room, shop.missingBytes] = [0, gib * 2 ** 30];
+      return beginUpdate(edited('e'));
+    };
+    await expect(lacking(2)).rejects.toThrow(new RegExp(`to 2 or less, which deletes snapshot ${b}$`));
+    await expect(lacking(4)).rejects.toThrow(new RegExp(`to 1 or less, which deletes snapshot ${b}.* ${c}$`));
+    await expect(lacking(8)).rejects.toThrow(`project rm shop ${a} ${b} ${c} ${d}"`);
+    await expect(lacking(9)).rejects.toThrow(/^no room\. The snapshots .* would not free enough$/);
   });
 
   it('refuses to hold containers that keep running for longer than allowed, before it stops anything', async () => {

@@ -29,6 +29,7 @@ const rollback: BegunRollback = {
   lacksOnlyFiles: false,
   preparations: [],
   volumes: ['data'],
+  finishedVolumes: ['logs'],
   skippedVolumes: ['files'],
   setAside: [{ name: 'data', newName: 'data-kept' }],
   keptAs: 'kept',
@@ -71,6 +72,8 @@ it('says which volumes a rollback has set aside, rolled back and skipped', async
     [
       expect.stringContaining('it is now data-kept'),
       'rolled back volume data',
+      expect.stringContaining('kept as snapshot data@kept'),
+      expect.stringContaining('not rolled back again: volume logs'),
       expect.stringContaining('not rolled back: volume files'),
       expect.stringContaining('docker openebs project rollback shop kept'),
     ],
