@@ -91,6 +91,8 @@ const volume = z.object({
   id: z.string().nullable(),
   /** True if a container of the project mounts it. */
   isMounted: z.boolean(),
+  /** A rollback has left its data alone, and had no room for its snapshot. The way back takes the volume as it is then. */
+  lacksSnapshot: z.boolean().optional(),
   spec: jsonObject,
 });
 /** A volume of a project. */
@@ -143,7 +145,7 @@ export function volumesWithSnapshot({
   volumes,
   incoming = [],
 }: Pick<Manifest, 'volumes' | 'incoming'>): SavedVolume[] {
-  return [...volumes, ...incoming].filter(({ id }) => id !== null);
+  return [...volumes, ...incoming].filter(({ id, lacksSnapshot }) => id !== null && lacksSnapshot !== true);
 }
 
 /**

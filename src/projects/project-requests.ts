@@ -166,8 +166,8 @@ export interface BegunRollback {
   readonly preparations: readonly string[];
   /** The volumes that get the data of the snapshot. */
   readonly volumes: readonly string[];
-  /** A rollback that has failed has made their snapshot their data. They keep what was written since. */
-  readonly finishedVolumes: readonly string[];
+  /** They keep their present data: a rollback that has failed has used up their snapshot, or an earlier one had no room to take it. */
+  readonly unchangedVolumes: readonly string[];
   /** The volumes of the snapshot that no longer exist. No container had them then. */
   readonly skippedVolumes: readonly string[];
   readonly setAside: readonly SetAsideVolume[];

@@ -380,13 +380,15 @@ function begunRollback(
     ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
   );
   const volumes = rolledBackVolumes(rollback).map(({ name }) => name);
-  const finishedVolumes = (kept.finished ?? []).map(({ name }) => name);
+  const unchangedVolumes = rolledBackVolumes(rollback)
+    .filter(({ id, lacksSnapshot }) => lacksSnapshot === true || kept.finished?.some((one) => one.id === id))
+    .map(({ name }) => name);
   return {
     operation,
     lacksOnlyFiles: false,
     preparations: [],
-    volumes: volumes.filter((name) => !finishedVolumes.includes(name)),
-    finishedVolumes,
+    volumes: volumes.filter((name) => !unchangedVolumes.includes(name)),
+    unchangedVolumes,
     skippedVolumes: ownVolumeNames(target).filter((name) => !volumes.includes(name)),
     setAside: setAsideVolumes(rollback),
     keptAs: kept.name,

@@ -7,7 +7,7 @@ import { few } from '../lib/text.js';
 import type { VolumeRecord } from '../state/records.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import type { ProjectDeps } from './deps.js';
-import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import type { Manifest, SavedVolume } from './manifest.js';
 import { findInTrash, UsabilityCheck } from './usability.js';
 import { nameOutOfTrash } from './volume-names.js';
 import { findVolume, knownVolume } from './volume-operations.js';
@@ -25,7 +25,7 @@ export async function prepareRollback(
   target: Manifest,
   now: Now,
 ): Promise<string[]> {
-  const volumes = volumesWithSnapshot({ volumes: target.volumes });
+  const volumes = target.volumes.filter(({ id }) => id !== null);
   const removed: SavedVolume[] = [];
   for (const volume of volumes) {
     if (await findVolume(ctx, deps, volume)) continue;

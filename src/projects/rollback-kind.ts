@@ -90,12 +90,8 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   });
   const files = step(FILES_HANDOVER, async (ctx, { kept, target }, operation) => {
     await completeSnapshot(deps, kept);
-    const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
-    if (exchanged.length > 0)
-      await operation.remark(
-        ctx,
-        `${describeExchange(exchanged, target.name)}: the project cannot return to ${target.name} a second time`,
-      );
+    const remark = await describeLackOfRoom(ctx, deps, { kept, target });
+    if (remark !== '') await operation.remark(ctx, remark);
     await deps.files.deleteInterruptedRollback(target.project);
     await deps.files.addDeployment(target.project, target.deployment);
     await awaitFiles(ctx, deps, operation.id);
@@ -127,16 +123,33 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   };
 }
 
+/** Says what the rollback has done differently in a full pool. Empty if nothing. */
+async function describeLackOfRoom(ctx: Ctx, deps: ProjectDeps, { kept, target }: Rollback): Promise<string> {
+  const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
+  const unsaved = kept.volumes.filter(({ lacksSnapshot }) => lacksSnapshot).map(({ name }) => name);
+  const sentences: string[] = [];
+  if (exchanged.length > 0)
+    sentences.push(
+      `${describeExchange(exchanged, target.name)}: the project cannot return to ${target.name} a second time`,
+    );
+  if (unsaved.length > 0)
+    sentences.push(
+      `There was no room for a snapshot of the newer volume ${few(unsaved)}: its data is unchanged, and the way back takes it as it is then`,
+    );
+  return sentences.join('. ');
+}
+
 /** The openebs volumes that the project has now. */
 interface RollbackVolumes {
   readonly replaced: readonly SavedVolume[];
-  /** They are newer than the snapshot, and keep their data. */
+  /** The snapshot has nothing of them, so they keep their data. */
   readonly added: readonly SavedVolume[];
 }
 
 function volumesOf({ target, kept }: Rollback): RollbackVolumes {
   const own = volumesWithSnapshot(kept);
-  const isInTarget = (volume: SavedVolume) => target.volumes.some(({ id }) => id === volume.id);
+  const isInTarget = (volume: SavedVolume) =>
+    volumesWithSnapshot({ volumes: target.volumes }).some(({ id }) => id === volume.id);
   return { replaced: own.filter(isInTarget), added: own.filter((volume) => !isInTarget(volume)) };
 }
 
@@ -158,9 +171,24 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
     begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
     untilStep: PREPARED,
   });
-  // Their snapshots come after the stop. A pool without room for them must not cost that interruption.
-  const added = volumesOf(rollback).added.map(({ name }) => name);
-  if (added.length > 0) await deps.snapshots.checkSpace(ctx, added);
+  await limitSnapshots(ctx, deps, rollback);
+}
+
+/** The rollback does not change the data of added volumes. So a pool without room for their snapshots is no reason to refuse it. */
+async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+  const { kept } = rollback;
+  const { added } = volumesOf(rollback);
+  if (added.length === 0) return;
+  try {
+    await deps.snapshots.checkSpace(
+      ctx,
+      added.map(({ name }) => name),
+    );
+  } catch (reason) {
+    if (!hasCode(reason, 'no_space')) throw reason;
+    const volumes = kept.volumes.map((one) => (added.includes(one) ? { ...one, lacksSnapshot: true } : one));
+    await deps.files.save({ ...kept, volumes });
+  }
 }
 
 async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {

@@ -16,7 +16,7 @@ import { isPartOf, knownVolume } from './volume-operations.js';
 type VolumeState =
   /** `reference` names its snapshot for `snapshot rollback`. */
   | { readonly is: 'ready'; readonly reference: string }
-  | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'renamed'; readonly text: string };
+  | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'detail'; readonly text: string };
 
 /** Checks the snapshots of one request. It asks about each image and volume once. */
 export class UsabilityCheck {
@@ -44,12 +44,12 @@ export class UsabilityCheck {
       volumes.flatMap((state) => (state.is === is && 'text' in state ? state.text : []));
     const obstacles = [...textsOf('obstacle'), ...missing];
     const unknown = textsOf('unknown');
-    // A rollback gives these volumes their names back, so they matter only if none is possible.
-    const renamed = obstacles.length > 0 ? textsOf('renamed') : [];
+    // They say where the data is, which matters only if no rollback is possible.
+    const details = obstacles.length > 0 ? textsOf('detail') : [];
     return {
       usable: obstacles.length > 0 ? 'no' : unknown.length > 0 ? 'unknown' : 'yes',
       obstacles,
-      warnings: [...textsOf('warning'), ...renamed, ...unknown],
+      warnings: [...textsOf('warning'), ...details, ...unknown],
       intactParts: volumes.flatMap((state) => (state.is === 'ready' ? state.reference : [])),
     };
   }
@@ -77,6 +77,11 @@ export class UsabilityCheck {
   async #stateOf(manifest: Manifest, volume: SavedVolume): Promise<VolumeState> {
     const record = knownVolume(this.#deps, volume);
     if (record === null) return stateOfRemoved(this.#deps, manifest, volume);
+    if (volume.lacksSnapshot)
+      return {
+        is: 'detail',
+        text: `it has no snapshot of its volume ${volume.name}, whose data is in volume ${record.name}`,
+      };
     const reference = `${record.name}@${manifest.name}`;
     try {
       const all = await unlessAborted(this.snapshotsOf(record.name), this.#limited.signal);
@@ -84,7 +89,7 @@ export class UsabilityCheck {
         return record.name === volume.name
           ? { is: 'ready', reference }
           : {
-              is: 'renamed',
+              is: 'detail',
               text: `its volume ${volume.name} is now called ${record.name}, so that data is in ${reference}`,
             };
       const isUsedUp = all.some(({ exchangedWith }) => exchangedWith?.name === manifest.name);

@@ -6,7 +6,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
-import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import type { Manifest, SavedVolume } from './manifest.js';
 import type { SetAsideVolume } from './project-requests.js';
 import type { Rollback } from './replacement.js';
 import { findVolume } from './volume-operations.js';
@@ -31,8 +31,8 @@ export function nameOutOfTrash(
 
 /** Returns the volumes of the snapshot that the rollback brings back, by their names in that snapshot. */
 export function rolledBackVolumes({ target, kept }: Rollback): SavedVolume[] {
-  const present = [...volumesWithSnapshot(kept), ...(kept.finished ?? [])];
-  return target.volumes.filter(({ id }) => present.some((one) => one.id === id));
+  const present = [...kept.volumes, ...(kept.incoming ?? []), ...(kept.finished ?? [])];
+  return target.volumes.filter(({ id }) => id !== null && present.some((one) => one.id === id));
 }
 
 /** Returns the newer volumes that must give up their names. */

@@ -94,7 +94,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
   const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
   const begun = await context.admin.post<BegunRollback>(`${PATH}/rollbacks`, request, CHANGE_TIMEOUT_MS);
-  const { keptAs, firstKeptAs, volumes, finishedVolumes, skippedVolumes, setAside } = begun;
+  const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) context.printError(`${done}\n`);
   if (!begun.lacksOnlyFiles)
     context.printError(
@@ -103,7 +103,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   const { changed, problems, remark } = await finishRollback(context, project, begun);
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
-    finishedVolumes,
+    unchangedVolumes,
     skippedVolumes,
     setAside,
     changedFiles: changed,
@@ -144,7 +144,7 @@ async function finishRollback(
 }
 
 function notesOnVolumes(begun: BegunRollback): string[] {
-  const { keptAs, lacksOnlyFiles, volumes, finishedVolumes, skippedVolumes, setAside } = begun;
+  const { keptAs, lacksOnlyFiles, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   const earlier =
     'the interrupted rollback had finished the data and the containers, so they stay as they are now. To roll them back again, repeat the command';
   return [
@@ -156,9 +156,9 @@ function notesOnVolumes(begun: BegunRollback): string[] {
     ...setAside
       .filter(({ name }) => volumes.includes(name))
       .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),
-    ...finishedVolumes.map(
+    ...unchangedVolumes.map(
       (volume) =>
-        `not rolled back again: volume ${volume}, which keeps what was written since the rollback that failed`,
+        `volume ${volume} has the data that it had last: it has no such snapshot, because an earlier rollback had no room for a copy`,
     ),
     ...skippedVolumes.map(
       (volume) => `not rolled back: volume ${volume}, which was removed and is no longer in the trash`,

@@ -347,7 +347,7 @@ describe('a rollback', () => {
     expect(await succeeded(beginRollback('good'))).toMatchObject({
       firstKeptAs: keptAs,
       volumes: ['files'],
-      finishedVolumes: ['data'],
+      unchangedVolumes: ['data'],
       skippedVolumes: [],
     });
     expect(stateOf()).toEqual(before);
@@ -466,16 +466,23 @@ describe('a rollback after new volumes have taken the names', () => {
     expect(inTrash()).toEqual(['data', 'files']);
   });
 
-  it('stops nothing if the pool has no room for the snapshots of the new volumes', async () => {
+  it('needs no room for snapshots of the volumes that it sets aside, nor does its way back', async () => {
     await replaceVolumes();
-    shop.room = 0;
-    shop.engine.changes.length = 0;
-    await beginRollback('good', first);
-    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'no room' });
-    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
-    shop.room = Infinity;
-    await succeeded(beginRollback('good', first));
-    expect(stateOf().data).toEqual(['old rows', 'old files']);
+    [shop.room, shop.exchanges] = [0, ['data-good', 'files-good']];
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    expect([stateOf().data, namesInVolume(`data-${keptAs}`)]).toEqual([['old rows', 'old files'], []]);
+    expect((await shop.settled())?.remark).toContain('no room for a snapshot of the newer volume data');
+    expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
+
+    shop.contents.set('data', 'written after the rollback');
+    await shop.removeVolume(`files-${keptAs}`);
+    const back = await succeeded(beginRollback(keptAs, first));
+    expect(back).toMatchObject({ volumes: [], unchangedVolumes: ['data', 'files'], skippedVolumes: [] });
+    expect(stateOf().data).toEqual(['new rows', 'new files']);
+    // Now they are in place.
+    await succeeded(beginRollback(keptAs, first));
+    await succeeded(beginRollback(back.keptAs, first));
+    expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
   });
 
   it('refuses a local volume with the name, which would hide the data', async () => {
