@@ -23,7 +23,7 @@ const stopping = new AbortController();
 const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
 const keep = { purge: false, force: false } as const;
 const purge = { purge: true, force: false, confirm: 'c1' } as const;
-const [idA, idB] = ['1', '2'].map((digit) => digit.repeat(8)) as [string, string];
+const [idA, idB, idC] = ['v111111111', 'v222222222', 'v333333333'] as const;
 
 let root: string;
 let state: State;
@@ -302,7 +302,7 @@ describe("a host's part of the teardown", () => {
   it('deletes only the data of volumes that it stores', async () => {
     await addVolume('db', idA, 'a');
     await addVolume('web', idB, 'b');
-    const [mine, theirs, strange] = [idA, idB, '3'.repeat(8)].map((id) => makeData('a', id)) as [
+    const [mine, theirs, strange] = [idA, idB, idC].map((id) => makeData('a', id)) as [
       string,
       string,
       string,
@@ -314,7 +314,16 @@ describe("a host's part of the teardown", () => {
     const [{ paths }] = hosts as [Host];
     await finish(paths, 'a', ['openebs-etcd']);
     expect(readdirSync(own('a'))).toEqual(['pools']);
-    expect(readdirSync(join(own('a'), 'pools/default'))).toEqual([idB, '3'.repeat(8)]);
+    expect(readdirSync(join(own('a'), 'pools/default'))).toEqual([idB, idC]);
+  });
+
+  it('ends, and keeps the directory that a forged record names as its ID', async () => {
+    await addVolume('forged', 'photos', 'a');
+    const photos = makeData('a', 'photos');
+    const hosts = [begin('a', dataPlane()), begin('b', dataPlane())];
+    await decideTeardown(ctx, state, purge);
+    await Promise.all(hosts.map(({ done }) => done));
+    expect(existsSync(photos)).toBe(true);
   });
 
   it.each([
