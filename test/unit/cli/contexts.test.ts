@@ -33,7 +33,7 @@ it('there is a context for each host and one for all, which follow the hosts of 
   rmSync(join(sockets, 'hosts/two.sock'));
   writeFileSync(join(sockets, 'hosts/three.sock'), '');
   expect((await writeContexts(config, sockets)).map(({ name }) => name)).toEqual(['three', 'openebs']);
-  expect(endpointOf('two')).not.toContain(sockets);
+  expect(() => endpointOf('two')).toThrow('cannot find the Docker context "two"');
 });
 
 it('a context that belongs to somebody else stays', async () => {

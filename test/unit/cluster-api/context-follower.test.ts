@@ -7,6 +7,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { engineEndpoint } from '../../../src/cli/command-line/docker-globals.js';
 import { createContextFollower } from '../../../src/cluster-api/context-follower.js';
 import { readTar, type TarFile, type TarLink, writeTar } from '../../../src/lib/tar.js';
+import { attempt } from '../../../src/lib/attempt.js';
 import { createLog } from '../../../src/log.js';
 
 /** As the engine does it: with archives. */
@@ -32,7 +33,7 @@ it('the contexts follow the hosts that join, leave and return', async () => {
   const follow = createContextFollower(ctx, { files, list, sockets: '/run/openebs' });
   const known = () =>
     ['one', 'two', 'openebs'].filter((context) =>
-      engineEndpoint({ config, context }, {}).includes('/run/openebs/'),
+      attempt(() => engineEndpoint({ config, context }, {}))?.includes('/run/openebs/'),
     );
   for (const hosts of [['one'], ['one', 'two'], ['one'], ['one', 'two']]) {
     follow(hosts);
