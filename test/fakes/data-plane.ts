@@ -365,6 +365,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         }),
       ),
     resizeBalloon: () => Promise.resolve(),
+    slowWriters: () => Promise.resolve(() => Promise.resolve()),
     suspendBalloon: () => Promise.resolve(() => undefined),
     observe: (mountpoint) => {
       const device = world.mounts.get(mountpoint);

@@ -75,6 +75,8 @@ async function openBalloon(mountpoint: string): Promise<FileHandle> {
  * kernels let the writers of an idle device wait for no reason.
  */
 const UNWRITTEN = { max_bytes: 64 * 2 ** 20, min_bytes: 16 * 2 ** 20, strict_limit: 1 };
+/** Writers wait for the disk after each few pages. */
+const SLOW = { min_bytes: 0, max_bytes: 256 * 2 ** 10, strict_limit: 1 };
 const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 
 /**
@@ -82,17 +84,20 @@ const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
  *
  * Call it after each mount, and when a volume gets its balloon or loses it. A balloon cannot take the space of data that is still in
  * memory, and it waits for that data. So without a limit, another program could fill the disk first. Linux before 6.2 has no such limit.
+ * @param isSlow the limit is so low that it slows the writers down
  */
 export async function limitUnwritten(
   ctx: Ctx,
   { source, type }: Pick<MountEntry, 'source' | 'type'>,
   hasBalloon: boolean,
+  isSlow = false,
 ): Promise<void> {
   try {
     const device = path.join('/sys/block', path.basename(source));
     const settings = path.join(type === 'btrfs' ? await btrfsOn(source) : device, 'bdi');
     if (!hasBalloon && Number(await readFile(path.join(settings, 'strict_limit'), 'utf8')) === 0) return;
-    for (const [name, value] of Object.entries(hasBalloon ? UNWRITTEN : UNLIMITED))
+    const limits = isSlow ? SLOW : UNWRITTEN;
+    for (const [name, value] of Object.entries(hasBalloon ? limits : UNLIMITED))
       await writeSetting(ctx, path.join(settings, name), String(value));
   } catch (err) {
     ctx.log.debug({ source, err }, 'cannot limit the data of a volume that is not on the disk yet');

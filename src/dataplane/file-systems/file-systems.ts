@@ -103,6 +103,11 @@ export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
    * @throws `internal` if the file system does not have enough free space; `unavailable` while the balloon is suspended
    */
   readonly resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number) => Promise<void>;
+  /**
+   * Slows down the writers of a file system with a balloon, until the result is called. Calls for one file system must not overlap. Never rejects.
+   * It has no effect on direct I/O, or before Linux 6.2. After a kill, it lasts until the next resize of the balloon.
+   */
+  readonly slowWriters: (ctx: Ctx, mountpoint: string) => Promise<() => Promise<void>>;
   /** Waits for a resize of the balloon, and refuses later ones until the result is called. They would wait for a frozen file system. */
   readonly suspendBalloon: (ctx: Ctx, mountpoint: string) => Promise<() => void>;
 }
@@ -171,9 +176,11 @@ async function holdData(mountpoint: string): Promise<AsyncDisposable> {
 function balloonRequests(
   mounter: Mounter,
   locks: KeyedMutex,
-): Pick<FileSystems, 'resizeBalloon' | 'suspendBalloon'> {
+): Pick<FileSystems, 'resizeBalloon' | 'slowWriters' | 'suspendBalloon'> {
   /** Each suspension has an object of its own, because the end of one may come after the beginning of the next. */
   const suspensions = new Set<{ readonly mountpoint: string }>();
+  /** The file systems whose writers are slowed down: mountpoint -> it still has a balloon. */
+  const slowed = new Map<string, boolean>();
   return {
     resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number): Promise<void> =>
       locks.run(mountpoint, ctx.signal, async () => {
@@ -181,12 +188,26 @@ function balloonRequests(
           throw new AppError('unavailable', 'the file system is frozen for a snapshot');
         const entry = await entryOf(mountpoint);
         if (!entry) return;
-        await limitUnwritten(ctx, entry, bytes > 0);
+        if (slowed.has(mountpoint)) slowed.set(mountpoint, bytes > 0);
+        else await limitUnwritten(ctx, entry, bytes > 0);
         const mounted = { device: entry.source, directory: mountpoint, type: entry.type };
         if (await mounter.resizeBalloon(ctx, mounted, bytes)) return;
         const resizing = onVolume(mountpoint, () => resizeBalloon(ctx, mountpoint, bytes));
         await unlessAborted(resizing, ctx.signal);
       }),
+    async slowWriters(ctx: Ctx, mountpoint: string) {
+      const limit = async (hasBalloon: boolean, isSlow: boolean) => {
+        const entry = await entryOf(mountpoint).catch(() => null);
+        if (entry) await limitUnwritten(ctx, entry, hasBalloon, isSlow);
+      };
+      slowed.set(mountpoint, true);
+      await limit(true, true);
+      return () => {
+        const hasBalloon = slowed.get(mountpoint) === true;
+        slowed.delete(mountpoint);
+        return limit(hasBalloon, false);
+      };
+    },
     suspendBalloon: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => {
         const suspension = { mountpoint };

@@ -28,6 +28,8 @@ const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
 /** Writers get at most this part of the space in advance, because an idle volume can begin to write at any time. */
 const MOST_URGENT = 0.75;
+/** However fast they are, writers take nothing from the trash while they have this much, or as much as the reserve. They may stop before. */
+const AHEAD_BYTES = 256 * MIB;
 
 /**
  * Returns the free space above which no volume needs a balloon, however much space the volumes promise in total. Nothing fills
@@ -126,7 +128,8 @@ export function demandOnTrash(
   { leastBytes, trashBytes }: { readonly leastBytes: number; readonly trashBytes: number },
 ): number {
   const usable = usableBytes(disk, volumes);
-  const needed = Math.min(sum(volumes.map(capacityOf)), leastBytes + sum(volumes.map(urgentBytes)));
+  const ahead = Math.min(sum(volumes.map(urgentBytes)), Math.max(AHEAD_BYTES, reserveOf(disk)));
+  const needed = Math.min(sum(volumes.map(capacityOf)), leastBytes + ahead);
   if (needed === 0 || usable + trashBytes <= 0) return 0;
   return Math.min(needed / GIVEN - usable, enoughFreeBytes(disk) - disk.freeBytes);
 }

@@ -36,6 +36,7 @@ import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { RecentWrites } from './recent-writes.js';
 import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
+import { SlowedWriters } from './slowed-writers.js';
 
 /** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
@@ -88,6 +89,8 @@ const LEAST_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume:
  * of another host changes even later, because its size goes through shared state.
  */
 const LEAD = { local: 2, remote: 3 };
+/** A volume with less free space has run into its balloon. */
+const FULL_BYTES = 4 * 2 ** 20;
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
 const MIN_TOLERANCE_BYTES = 2 ** 20;
@@ -275,6 +278,12 @@ export class Balloons {
     return this.#deps.trash.pools().size > 0;
   }
 
+  async #hasTrashOn(diskId: string): Promise<boolean> {
+    const { store, trash } = this.#deps;
+    const disks = await Promise.all([...trash.pools()].map((pool) => store.diskOf(pool).catch(() => null)));
+    return disks.some((disk) => disk?.id === diskId);
+  }
+
   /** The free space of the disk does not show writes that are still in memory, nor that a writer has stopped. */
   async #haveWritersChanged(diskId: string, pool: string): Promise<boolean> {
     const plan = this.#plans.get(diskId);
@@ -303,8 +312,9 @@ export class Balloons {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
       for (const one of await this.#poolsOn(id, pool)) await this.#deps.store.claims.recount(one);
+      await using slowed = new SlowedWriters(this.#deps, resizes);
       for (let round = 1; ; round++) {
-        const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool);
+        const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool, slowed);
         const changes = await this.#resize(ctx, disk, volumes, stuck);
         if (changes === 'more' && round < ROUNDS) continue;
         const isComplete = changes === 'none' && stuck.size === 0 && !resizes.isBusy;
@@ -319,9 +329,17 @@ export class Balloons {
   }
 
   /** The trash gives its space back before a writer runs out of it. */
-  async #measureAfterReclaim(ctx: Ctx, pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
+  async #measureAfterReclaim(
+    ctx: Ctx,
+    pool: string,
+    slowed: SlowedWriters,
+  ): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
     const measured = await this.#measureDisk(pool);
-    const hasFreed = await this.#deps.trash.reclaim(ctx, pool, demandOf(pool, measured.volumes));
+    const demand = demandOf(pool, measured.volumes);
+    const writers = measured.volumes.filter((one) => one.isMountedHere && one.balloon > 0 && isWriting(one));
+    if (demand.bytesOn(measured.disk, Infinity) > 0 && (await this.#hasTrashOn(measured.disk.id)))
+      await Promise.all(writers.map(({ id }) => slowed.add(ctx, id)));
+    const hasFreed = await this.#deps.trash.reclaim(ctx, pool, demand);
     return hasFreed ? this.#measureDisk(pool) : measured;
   }
 
@@ -397,7 +415,8 @@ export class Balloons {
       this.#writes.forget(id);
       return null;
     }
-    const recentBytes = (usedBytes: number) => (this.#hasTrash() ? this.#writes.note(id, usedBytes) : 0);
+    const recentBytes = (usedBytes: number, isFull = false) =>
+      this.#hasTrash() ? this.#writes.note(id, usedBytes, isFull) : 0;
     const file = await store.usage({ pool, volumeId: id });
     if (!file) return null;
     const { allocatedBytes: allocated, idleBytes: idle } = file;
@@ -412,7 +431,7 @@ export class Balloons {
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
     // The volume can write to these blocks again without taking more space from the disk.
     const free = Math.max(0, space.free - returning);
-    const urgent = LEAD.local * recentBytes(space.used);
+    const urgent = LEAD.local * recentBytes(space.used, space.free < FULL_BYTES);
     return { ...claim, free, id, name, urgent, isMountedHere: true, isReturning: returning > 0 };
   }
 
@@ -458,7 +477,7 @@ function demandOf(pool: string, volumes: readonly MountedVolume[]): Demand {
     growing.every(({ isMountedHere }) => isMountedHere) ? LEAST_BYTES.local : LEAST_BYTES.remote,
     growing.length * LEAST_BYTES.forEachVolume,
   );
-  const writers = growing.filter(({ urgent }) => urgent >= MIN_TOLERANCE_BYTES);
+  const writers = growing.filter(isWriting);
   const namesOf = (some: readonly MountedVolume[]) => few(some.map(({ name }) => name));
   return {
     bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { leastBytes, trashBytes }),
@@ -467,6 +486,10 @@ function demandOf(pool: string, volumes: readonly MountedVolume[]): Demand {
         ? `pool ${pool} was running out of space during writes to ${namesOf(writers)}`
         : `pool ${pool} had no space left for writes to its mounted volumes (${namesOf(growing)})`,
   };
+}
+
+function isWriting({ urgent }: MountedVolume): boolean {
+  return urgent >= MIN_TOLERANCE_BYTES;
 }
 
 function urgentBytesOf(volumes: readonly MountedVolume[]): number {

@@ -24,8 +24,9 @@ export class RecentWrites {
   /**
    * Adds a measurement, and returns the bytes that were written in the last moments. A single jump does not count: a program that has
    * allocated a file is not about to do it again.
+   * @param isFull no space is left. Then a jump counts too: its program has probably wanted more
    */
-  note(key: string, usedBytes: number): number {
+  note(key: string, usedBytes: number, isFull = false): number {
     const atMs = performance.now();
     const earlier = (this.#samples.get(key) ?? []).filter((one) => atMs - one.atMs <= this.#maxAgeMs);
     const all = [...earlier, { atMs, usedBytes }];
@@ -37,7 +38,7 @@ export class RecentWrites {
     const [largest = 0, second = 0] = steps.filter((step) => step > 0).sort((one, other) => other - one);
     // Files that were deleted meanwhile make room for as much again.
     const total = steps.reduce((sum, step) => sum + step, 0);
-    return Math.max(0, total - (largest - second));
+    return Math.max(0, isFull ? total : total - (largest - second));
   }
 
   /** Frees the memory of a volume or disk that is no longer measured. */

@@ -27,7 +27,7 @@ export interface RemoteBalloonsDeps {
   >;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon'>;
+  readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon' | 'slowWriters'>;
 }
 
 const STEP_MS = 5000;

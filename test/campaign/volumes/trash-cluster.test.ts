@@ -79,7 +79,7 @@ test('the writes of another host get the space of the trash of all pools on a di
   await first.ok('volume', 'rm', 'oldest', 'newer');
   const thick = { pool: 'new', size: '800M', provision: 'thick', node: 'home' };
   await expect(createVolume(first, 'thick', thick)).rejects.toThrow('volume rm --now ID');
-  await createVolume(first, 'thin', { pool: 'new', node: 'home' });
+  await createVolume(first, 'thin', { pool: 'new', size: '2G', node: 'home' });
   await runOn(first, 'thin', 'echo small > /data/note');
   expect(await deletedNames(first)).toHaveLength(3);
   await runOn(first, 'thin', 'dd if=/dev/zero of=/data/big bs=1M count=1300 conv=fsync');

@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { cleanUp, createVolume, runOn, startIdle, startProductHost } from '../../support/product.js';
+import { cleanUp, createVolume, inside, runOn, startIdle, startProductHost } from '../../support/product.js';
 import { deletedNames, deletedVolumes, emptyTrash, untilDeleted } from '../../support/trash.js';
 
 const POOLS = '/var/lib/openebs/pools';
@@ -23,10 +23,10 @@ afterEach(async () => {
 afterAll(() => host.close());
 
 /** Returns the name of a new pool on a disk of its own. */
-async function newPool(fs: string, size = '1G'): Promise<string> {
+async function newPool(fs: string, size = '1G', mkfsOptions = ''): Promise<string> {
   const pool = `${fs}-${String(++pools)}`;
   const image = `/var/lib/${pool}.img`;
-  await host.shellOk(`truncate -s ${size} ${image} && mkfs.${fs} -q ${image} >/dev/null
+  await host.shellOk(`truncate -s ${size} ${image} && mkfs.${fs} -q ${mkfsOptions} ${image} >/dev/null
     mkdir ${POOLS}/${pool} && mount -o loop,discard ${image} ${POOLS}/${pool}`);
   return pool;
 }
@@ -43,6 +43,9 @@ async function fillTrash(pool: string, size: string, ...names: string[]): Promis
   expect(await deletedNames(host)).toEqual(names.toReversed());
 }
 
+/** Prints how many bytes of the volume may wait in memory. A purge lowers that below 1 MiB, to slow the writers down. */
+const UNWRITTEN_LIMIT = `cat /sys/dev/block/$(grep ' /data ' /proc/self/mountinfo | cut -d' ' -f3)/bdi/max_bytes`;
+
 const write = (mib: number) => `dd if=/dev/zero of=/data/big bs=1M count=${String(mib)} conv=fsync`;
 
 test('a removed volume stays beside idle volumes, and while their writes fit', async () => {
@@ -51,7 +54,7 @@ test('a removed volume stays beside idle volumes, and while their writes fit', a
   await startIdle(host, 'idle', 'other');
   await runOn(host, 'db', `${write(500)}; echo kept > /data/note`);
   await host.ok('volume', 'rm', 'db');
-  await runOn(host, 'new', write(300));
+  await runOn(host, 'new', write(700));
   await openebsOk(host, 'volume restore db');
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
@@ -67,6 +70,9 @@ test.each(['ext4', 'xfs', 'btrfs'])(
     expect(await deletedNames(host)).toEqual(['newer', `oldest-${fs}`]);
     await runOn(host, 'thin', write(500));
     expect(await deletedNames(host)).not.toContain(`oldest-${fs}`);
+    await waitFor('the writers have their speed back', async () => {
+      return Number(await inside(host, 'idle', UNWRITTEN_LIMIT)) > 2 ** 20;
+    });
     const why = `pool ${pool} was running out of space during writes to thin`;
     await waitFor('the purge is reported', async () => {
       expect((await openebs(host, 'status')).stdout).toContain(why);
@@ -97,4 +103,15 @@ test.each(['ext4', 'xfs', 'btrfs'])('a disk with %s that another program has fil
   await host.shellOk(`cd ${POOLS}/${pool}
     fallocate -l $(( $(stat -f -c '%a * %S' .) + ${fs === 'ext4' ? '40' : '-4'} * 1048576 )) foreign`);
   await untilDeleted(host, 'newer');
+});
+
+test('a create in a pool without free inodes names the trash, and works after its advice was followed', async () => {
+  const pool = await newPool('ext4', '1G', '-N 128');
+  await fillTrash(pool, '64M', 'one', 'two', 'three');
+  await host.shellOk(`cd ${POOLS}/${pool}; n=0; while touch foreign-$n; do n=$((n + 1)); done`);
+  await expect(createVolume(host, 'new', { pool, size: '100M' })).rejects.toThrow('volume rm --now ID');
+  expect(await deletedNames(host)).toEqual(['three', 'two', 'one']);
+  await emptyTrash(host);
+  await createVolume(host, 'new', { pool, size: '100M' });
+  await runOn(host, 'new', write(1));
 });

@@ -23,6 +23,8 @@ interface Volume {
   /** The node that has the volume mounted. */
   node: string | null;
   isStuck: boolean;
+  /** Its writers have a tenth of their speed. */
+  isSlowed?: boolean;
   /** Space of deleted files that is still allocated on the disk. */
   deleted: number;
   /** Space of deleted files that the balloon has taken, so that it is never discarded. */
@@ -40,6 +42,8 @@ let otherData: number;
 let trash: number[];
 /** Why each of them was purged. */
 let reasons: string[];
+/** How long a purge waits for a busy disk. */
+let purgeMs: number;
 let keptForRoot: number;
 /** Number of volumes that were measured. */
 let measured: number;
@@ -58,6 +62,7 @@ beforeEach(() => {
   otherData = 0;
   trash = [];
   reasons = [];
+  purgeMs = 0;
   keptForRoot = 0;
   measured = 0;
   isEtcdAvailable = true;
@@ -103,13 +108,14 @@ function start(node: string): Balloons {
     paths: { mountpoint: (id) => id },
     trash: {
       pools: () => new Set(trash.length > 0 ? ['default'] : []),
-      reclaim(_ctx, _pool, demand) {
+      async reclaim(_ctx, _pool, demand) {
         const before = trash.length;
         while (trash.length > 0 && demand.bytesOn(disk(), trashBytes()) > 0) {
+          if (purgeMs > 0) await new Promise((resolve) => setTimeout(resolve, purgeMs));
           trash.shift();
           reasons.push(demand.why);
         }
-        return Promise.resolve(trash.length < before);
+        return trash.length < before;
       },
       relieve(_ctx, pool) {
         relieved.add(pool);
@@ -148,6 +154,11 @@ function start(node: string): Balloons {
             return { free: freeIn(volume), balloon, used, files: null, device: '/dev/loop0' };
           }),
         ),
+      slowWriters(_ctx, id) {
+        const set = (isSlowed: boolean) =>
+          Promise.resolve(void Object.assign(volumes.get(id) ?? {}, { isSlowed }));
+        return set(true).then(() => () => set(false));
+      },
       async resizeBalloon({ signal }, id, bytes) {
         const volume = volumes.get(id);
         if (!volume || volume.isStuck) throw new AppError('internal', 'read-only');
@@ -189,9 +200,10 @@ describe('a disk with a trash', () => {
 
   /** Returns the bytes that fitted. Another host applies the sizes of its balloons twice a second. */
   async function write(volume: Volume, bytes: number, bytesPerSecond: number): Promise<number> {
-    const step = (bytesPerSecond * TICK_MS) / 1000;
-    for (let tick = 0; tick * step < bytes; tick++) {
-      if (freeIn(volume) < step) return tick * step;
+    for (let [tick, written] = [0, 0]; written < bytes; tick++) {
+      const step = (bytesPerSecond * TICK_MS) / (volume.isSlowed === true ? 10_000 : 1000);
+      if (freeIn(volume) < step) return written;
+      written += step;
       volume.used += step;
       await vi.advanceTimersByTimeAsync(TICK_MS);
       if (tick % 25 === 0) await applyRemoteSizes();
@@ -231,6 +243,24 @@ describe('a disk with a trash', () => {
     },
   );
 
+  it.each(['host', 'other'])('keeps it after a burst of %s that leaves gigabytes free', async (node) => {
+    trash = [5 * GIB];
+    const writer = put('writer', node);
+    await startWith(6 * GIB);
+    expect(await write(writer, 4000 * MIB, 1000 * MIB)).toBe(4000 * MIB);
+    expect(trash).toHaveLength(1);
+  });
+
+  it('gives it to a volume whose single allocation has run into its balloon', async () => {
+    trash = [4 * GIB];
+    const volume = put('db', 'host');
+    await startWith(2 * GIB);
+    volume.used += freeIn(volume);
+    await vi.advanceTimersByTimeAsync(500);
+    expect(reasons).toEqual(['pool default was running out of space during writes to db']);
+    expect(freeIn(volume)).toBeGreaterThan(3 * GIB);
+  });
+
   it('keeps it after a single large allocation, and after slow growth that nobody has watched', async () => {
     trash = [2 * GIB];
     const volume = put('db', 'host');
@@ -242,7 +272,7 @@ describe('a disk with a trash', () => {
     }
     balloons.start({ ...ctx, signal: stopping.signal });
     await vi.advanceTimersByTimeAsync(2000);
-    volume.used += 1.5 * GIB;
+    volume.used += 1.4 * GIB;
     await vi.advanceTimersByTimeAsync(2000);
     expect(trash).toHaveLength(1);
   });
@@ -259,6 +289,15 @@ describe('a disk with a trash', () => {
     expect(trash).toHaveLength(2);
     expect(await write(writer, bytes, bytesPerSecond)).toBe(bytes);
     expect(reasons).toEqual(['pool default was running out of space during writes to db']);
+  });
+
+  it('slows a writer down until a slow purge and a slow resize have ended', async () => {
+    trash = [4 * GIB];
+    const writer = put('db', 'host');
+    await startWith(300 * MIB);
+    [purgeMs, writer.busyMs] = [2000, 2000];
+    expect(await write(writer, GIB, 250 * MIB)).toBe(GIB);
+    expect(writer.isSlowed).toBe(false);
   });
 
   it('notices writes that are still in memory', async () => {
