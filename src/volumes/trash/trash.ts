@@ -137,6 +137,9 @@ export class Trash {
       const bytes = isThick ? sizeBytes - ((await store.usage(replica))?.allocatedBytes ?? 0) : 0;
       const hint = await this.hint(pool, reserveOf(disk) + bytes - disk.freeBytes);
       throw new AppError('no_space', cause.message + hint, { cause });
+    } finally {
+      // The allocation of a command is no sign that somebody is filling the disk.
+      if (turn !== null) this.#writes.forget(turn);
     }
   }
 

@@ -467,6 +467,18 @@ describe('a disk that runs short', () => {
     expect(inTrash()).toEqual([id]);
   });
 
+  it('keeps its trash after a thick volume and one large allocation', async () => {
+    const id = await deleted('db');
+    leaveFree(6 * GIB);
+    await tidy();
+    await create('thick', { size: '2G', provision: 'thick' });
+    for (const freeBytes of [4 * GIB, 100 * MIB]) {
+      leaveFree(freeBytes);
+      await tidy();
+    }
+    expect(inTrash()).toEqual([id]);
+  });
+
   it('keeps its trash if only claims have taken its free space', async () => {
     const id = await deleted('db');
     const disk = { id: 'disk', sizeBytes: DISK_BYTES, freeBytes: 0, claimedBytes: GIB, rootFreeBytes: GIB };
