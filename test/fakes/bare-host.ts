@@ -9,7 +9,7 @@ import { onTestFinished } from 'vitest';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { keys } from '../../src/state/keys.js';
 import { openRecordCache, type RecordCache } from '../../src/state/record-cache.js';
-import { type AttachmentRecord, records, type VolumeRecord } from '../../src/state/records.js';
+import { type AttachmentRecord, type Deletion, records, type VolumeRecord } from '../../src/state/records.js';
 import type { State } from '../../src/state/state.js';
 import { Converger } from '../../src/volumes/converge/converge.js';
 import { VolumeWork } from '../../src/volumes/converge/volume-work.js';
@@ -36,6 +36,16 @@ export type Writes = Readonly<Record<string, string | null>>;
 export const volumeIs = (changes: Partial<VolumeRecord>): Writes => ({
   [keys.volume('db')]: records.volume.encode({ ...DB, ...changes }),
 });
+
+/** `db` is removed, and its record is in the trash. */
+export function volumeIsInTrash(changes: Partial<VolumeRecord> = {}, more: Partial<Deletion> = {}): Writes {
+  const times = { deletedAt: '2026-03-01T00:00:00.000Z', expiresAt: '2999-03-01T00:00:00.000Z' };
+  const deletion = { ...times, allocatedBytes: 0, isPurging: false, ...more };
+  return {
+    [keys.volume('db')]: null,
+    [keys.deletedVolume(ID)]: records.volume.encode({ ...DB, status: 'removing', ...changes, deletion }),
+  };
+}
 
 /** An attachment of `db`, by default with the epoch of `DB`. */
 export const attachmentOf = (node: string, epoch = DB.epoch): AttachmentRecord =>

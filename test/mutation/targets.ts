@@ -32,11 +32,28 @@ export const TARGETS: readonly Target[] = [
     ],
     tests: VOLUME_TESTS,
   },
+  {
+    sources: ['volumes/trash/{demand,expiry,purges,tidying,trash,trash-service}.ts'],
+    tests: ['unit/volumes/trash', 'unit/volumes/shared-pool', 'unit/volumes/space/balloons'],
+  },
   { sources: ['moves/{departures,move,remains}.ts'], tests: ['unit/moves'] },
   { sources: ['imports/{import-kind,originals}.ts'], tests: ['unit/imports'] },
-  { sources: ['snapshots/{attempt,rollback,rollback-replicas}.ts'], tests: ['unit/snapshots'] },
-  { sources: ['failover/takeover/{decision,old-host}.ts'], tests: ['unit/failover'] },
+  { sources: ['snapshots/{attempt,rollback,rollback-replicas,schedules}.ts'], tests: ['unit/snapshots'] },
+  { sources: ['failover/takeover/{decision,handover,old-host}.ts'], tests: ['unit/failover'] },
   { sources: ['backups/watch/verification.ts'], tests: ['unit/backups/watch'] },
+  {
+    sources: ['backups/making/retention.ts', 'backups/repositories/integrity.ts', 'cli/backups/repair.ts'],
+    tests: ['unit/backups/making', 'unit/backups/integrity'],
+  },
+  { sources: ['backups/restore/choice.ts'], tests: ['unit/backups/restore'] },
+  {
+    sources: ['backups/restic/allowed-directories.ts'],
+    tests: ['unit/backups/restic', 'integration/repositories'],
+  },
+  { sources: ['lib/sharp-drops.ts'], tests: ['unit/lib/sharp-drops', 'unit/backups/making/retention'] },
+  { sources: ['projects/{retention,volume-names}.ts'], tests: ['unit/projects'] },
+  { sources: ['operations/local-requests.ts'], tests: ['unit/operations'] },
+  { sources: ['dataplane/pools/image-identity.ts'], tests: ['integration/pool-images'] },
   {
     sources: [
       'dataplane/store/file/{generation,identity,move-marks,snapshot-files,trash}.ts',

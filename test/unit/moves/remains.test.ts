@@ -6,7 +6,15 @@ import type { MoveDeps } from '../../../src/moves/deps.js';
 import { MoveRemains } from '../../../src/moves/remains.js';
 import { keys } from '../../../src/state/keys.js';
 import type { ReplicaRecord, Reservation } from '../../../src/state/records.js';
-import { BareHost, DB, ID, SHARED_POOL, volumeIs, type Writes } from '../../fakes/bare-host.js';
+import {
+  BareHost,
+  DB,
+  ID,
+  SHARED_POOL,
+  volumeIs,
+  volumeIsInTrash,
+  type Writes,
+} from '../../fakes/bare-host.js';
 import type { FakeIncoming } from '../../fakes/transfers.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
@@ -96,6 +104,17 @@ describe('marked data', () => {
     await host.write(noVolume);
     await remains.tidy(ctx);
     expect(host.world.moved.has(ID)).toBe(true);
+  });
+
+  it.each([
+    ['goes once the trash has its successor', accepted, 0, false],
+    ['stays if the trash has an earlier generation', replica('two'), 0, true],
+    ['stays while the host with the trash is unavailable', accepted, 1, true],
+  ])('of a removed volume %s', async (_what, trashed, unavailableMs, isKept) => {
+    await host.write(volumeIsInTrash({ replicas: [trashed] }));
+    host.unavailableMs.set('two', unavailableMs);
+    await remains.tidy(ctx);
+    expect(host.world.moved.has(ID)).toBe(isKept);
   });
 
   it('is taken back with a higher generation if the move has given up', async () => {

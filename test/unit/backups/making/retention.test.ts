@@ -175,6 +175,12 @@ describe('the files of a project', () => {
       'shop1 db2 shop2',
     ],
     [
+      'stay if only another project has as many since',
+      'daily:1',
+      [files(1), files(2, { name: 'blog' }), db(3), files(3, fewer)],
+      'shop1 shop2 db3 shop3',
+    ],
+    [
       'of a manual backup stay',
       'daily:1',
       [files(1, { kind: 'manual' }), db(2), files(2)],

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Backup } from '../../../../src/backups/format.js';
-import { chooseBackups, type Selection } from '../../../../src/backups/restore/choice.js';
+import { chooseBackups, newerBackups, type Selection } from '../../../../src/backups/restore/choice.js';
 
 const hour = (number: number) => Date.UTC(2026, 11, 24, number);
 
@@ -119,6 +119,21 @@ describe('a project', () => {
     expect(choose([...all, ...down], { project: 'shop' }).hours).toEqual([8, 9, 6]);
   });
 
+  it('gets the files of the run of its data, not later ones', () => {
+    const later = backup('shop', 8, { project: 'shop', type: 'project' });
+    expect(choose([...all, later], { project: 'shop' }).hours).toEqual([4, 5, 6]);
+  });
+
+  it('has a problem if a volume that exists has no backup of that time', () => {
+    const added = [...all, backup('mail', 8, { project: 'shop' })];
+    const selection = { project: 'shop', atMs: hour(6) };
+    expect(choose(added, selection, 'first').problems).toEqual([expect.stringContaining('volume mail')]);
+    expect(choose(added, selection)).toMatchObject({
+      problems: [],
+      notes: [expect.stringContaining('volume mail')],
+    });
+  });
+
   it('says if its volumes are of different times', () => {
     const { hours, notes } = choose([...all, backup('db', 8, { project: 'shop' })], { project: 'shop' });
     expect([hours, notes]).toEqual([[8, 5, 6], [expect.stringContaining('not backed up together')]]);
@@ -131,4 +146,14 @@ describe('a project', () => {
   it('is not mistaken for a volume of its name', () => {
     expect(() => choose(all, { volume: 'shop' })).toThrow('no backup of volume');
   });
+});
+
+it('finds what another repository has of a later time, or has alone', () => {
+  const own = [backup('db', 1), backup('db', 3), backup('web', 3)];
+  const others = [backup('mail', 1), backup('web', 2), backup('db', 4)];
+  const newer = (selection: Partial<Selection>) =>
+    newerBackups(own, others, { ids: [], ...selection }).map(({ name }) => name);
+  expect(newer({})).toEqual(['mail', 'db']);
+  expect(newer({ atMs: hour(3) })).toEqual(['mail']);
+  expect(newer({ volume: 'web' })).toEqual([]);
 });

@@ -1,7 +1,8 @@
 /** Each write to the records of a volume, when another host writes between its decision and its transaction. */
 import { describe, expect, it } from 'vitest';
+import { cephPoolRecord } from '../../../../src/state/ceph-pool-record.js';
 import { keys } from '../../../../src/state/keys.js';
-import type { Reservation } from '../../../../src/state/records.js';
+import type { Reservation, VolumeRecord } from '../../../../src/state/records.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import {
   attachmentIs,
@@ -10,6 +11,7 @@ import {
   DB,
   ID,
   nodeExists,
+  SHARED_POOL,
   volumeIs,
   type Writes,
 } from '../../../fakes/bare-host.js';
@@ -25,6 +27,17 @@ const reservation = (operation: string, hold: Reservation['hold']): Reservation 
 const ofTwo = attachmentOf('two');
 const { replicas: onLostHost } = readyVolumeWith({ node: 'lost' });
 
+const inCeph: VolumeRecord = {
+  ...DB,
+  replicas: [{ ...DB.replicas[0], node: null, controller: 'one', pool: SHARED_POOL }],
+};
+
+function cephPoolIs(rbdPool: string): Writes {
+  const access = { fsid: '', monitors: ['10.0.0.1'], user: 'docker', secret: 'A'.repeat(40) };
+  const record = cephPoolRecord.encode({ schema: 1, name: SHARED_POOL, rbdPool, namespace: '', ...access });
+  return { [keys.cephPool(SHARED_POOL)]: record };
+}
+
 /** What other hosts can write. Each changes one key, so that each comparison is tested alone. */
 const RIVALS = {
   'an attachment': attachmentIs(attachmentOf('three', 2)),
@@ -33,6 +46,7 @@ const RIVALS = {
   'a removal': volumeIs({ status: 'removing' }),
   'the end of its creation': volumeIs({ status: 'ready' }),
   'a volume with its new name': { [keys.volume('renamed')]: '{}' },
+  'another Ceph pool with the name of its pool': cephPoolIs('other'),
   'a teardown': { [keys.teardown]: '{}' },
   'the heartbeat of its user': { [keys.alive('two')]: '{}' },
   'the heartbeat of its host': { [keys.alive('lost')]: '{}' },
@@ -53,6 +67,12 @@ const WRITES: readonly Write[] = [
     before: [{ [keys.volume('db')]: null }],
     write: (records) => records.insert(ctx, DB, null),
     losesTo: ['another volume with its name', 'a teardown'],
+  },
+  {
+    title: 'a creation in Ceph',
+    before: [{ [keys.volume('db')]: null }, cephPoolIs('rbd')],
+    write: (records) => records.insert(ctx, inCeph, null),
+    losesTo: ['another Ceph pool with the name of its pool'],
   },
   {
     title: 'giving up a creation',
@@ -157,6 +177,14 @@ describe.each(WRITES)('$title', ({ before = [], write, losesTo }) => {
     await Promise.allSettled([write(host.records)]);
     expect(await readAll(host)).toEqual({ ...former, ...RIVALS[rival] });
   });
+});
+
+it('creates no volume in a Ceph pool that another host has just removed, and says so', async () => {
+  const host = await BareHost.start();
+  await host.write({ [keys.volume('db')]: null }, cephPoolIs('rbd'));
+  host.race({ [keys.cephPool(SHARED_POOL)]: null });
+  await expect(host.records.insert(ctx, inCeph, null)).rejects.toMatchObject({ code: 'not_found' });
+  expect(await host.volume()).toBeNull();
 });
 
 describe('a decision from records that this host knows to be outdated', () => {

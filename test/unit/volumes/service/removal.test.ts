@@ -1,6 +1,7 @@
-/** When a removal may do without another host: the one with the data, or the one that uses the volume. */
+/** When a removal skips the trash, and when it may do without another host: the one with the data, or the one that uses the volume. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { keys } from '../../../../src/state/keys.js';
+import { records } from '../../../../src/state/records.js';
 import {
   releaseFromUnavailableNode,
   removeIfHostLeftCluster,
@@ -23,7 +24,7 @@ const FAILOVER_AFTER_MS = 30_000;
 let host: BareHost;
 
 beforeEach(async () => {
-  host = await BareHost.start({ failoverAfterMs: FAILOVER_AFTER_MS });
+  host = await BareHost.start({ failoverAfterMs: FAILOVER_AFTER_MS, trashKeepMs: 60_000 });
 });
 
 it('removes nothing while another host has the ID of this one', async () => {
@@ -32,6 +33,23 @@ it('removes nothing while another host has the ID of this one', async () => {
     code: 'conflict',
   });
   expect(await host.volume()).toMatchObject({ status: 'ready' });
+});
+
+it.each([
+  ['a named volume', 'db', false, true],
+  ['a volume that the user deletes for good', 'db', true, false],
+  ['an anonymous volume', 'a'.repeat(64), false, false],
+  ['a name that only begins like an anonymous one', `${'a'.repeat(64)}-db`, false, true],
+  ['a name that only ends like an anonymous one', `db-${'a'.repeat(64)}`, false, true],
+  ['a long name that is not hexadecimal', 'z'.repeat(64), false, true],
+])('decides about the trash for %s', async (_what, name, skipsTrash, goesToTrash) => {
+  await host.write(
+    { [keys.volume('db')]: null },
+    { [keys.volume(name)]: records.volume.encode({ ...DB, name }) },
+  );
+  await host.write({ [keys.node('two')]: null, [keys.node('three')]: null });
+  await removeVolume(ctx, host.deps, name, { skipsTrash });
+  expect(host.records.volume(name)).toMatchObject({ status: 'removing', goesToTrash });
 });
 
 describe('the records of a volume whose host has no record', () => {
