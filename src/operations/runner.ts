@@ -104,8 +104,10 @@ class Run {
     while (!ctx.signal.aborted) {
       try {
         const { state, error } = await this.#follow(ctx);
-        // Another host may have ended it.
-        await this.#deps.localRequests.remove(id);
+        // Another host may have ended it. Do not wait: until this returns, a record that is restored gets no new run.
+        this.#deps.localRequests.remove(id).catch((err: unknown) => {
+          ctx.log.warn({ operation: id, err }, 'cannot remove the request of the operation');
+        });
         ctx.log.info({ operation: id, kind, subject, state, error }, 'operation ended');
         return;
       } catch (err) {
