@@ -256,10 +256,10 @@ it('direct access never loses a device or its data, whatever happens to the file
   expect(await after('ln -f used-*.img disk.img')).toEqual(both('fine'));
   expect(await after('rm disk.img')).toEqual(both(deleted));
   expect(await after('mv used-*.img disk.img')).toEqual(both('fine'));
-  expect(await after('cd .. && mv vreplaced away && mkdir vreplaced && cp away/disk.img vreplaced')).toEqual(
-    both(unsaved),
-  );
-  expect(await after('cd .. && rm -r vreplaced && mv away vreplaced')).toEqual(both('fine'));
+  expect(
+    await after('cd .. && mv vreplaced0 away && mkdir vreplaced0 && cp away/disk.img vreplaced0'),
+  ).toEqual(both(unsaved));
+  expect(await after('cd .. && rm -r vreplaced0 && mv away vreplaced0')).toEqual(both('fine'));
   expect(await after('cp disk.img new && mv new disk.img')).toEqual(both(unsaved));
   await release();
   await access.detach(ctx, id);
