@@ -15,6 +15,7 @@ const LONGEST = [
   'contract/etcd-faults.test.ts',
   'unit/volumes/service/creation.test.ts',
   'unit/volumes/crash-model.test.ts',
+  'unit/projects/project-service.test.ts',
   // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is made.
   'quick/install.test.ts',
   'quick/cluster-api.test.ts',
@@ -22,13 +23,9 @@ const LONGEST = [
   'quick/access.test.ts',
   'quick/cluster.test.ts',
   'quick/volumes.test.ts',
-  'bench/idle.bench.ts',
   'quick/snapshots.test.ts',
   'quick/data.test.ts',
   'quick/cli.test.ts',
-  'bench/registrator.bench.ts',
-  'bench/main.bench.ts',
-  'bench/snapshots.bench.ts',
 ];
 
 function rankOf({ moduleId }: TestSpecification): number {

@@ -57,18 +57,9 @@ export default defineConfig({
         test: {
           ...hosts,
           name: 'quick',
-          // The short form of the bench only checks that no figure is missing. The other tests distort the figures.
-          include: ['test/quick/**/*.test.ts', 'test/bench/**/*.bench.ts'],
-          // The campaign runs their short forms (campaign/parts.ts).
-          exclude: [
-            'test/bench/ceph.bench.ts',
-            'test/bench/cluster.bench.ts',
-            'test/bench/comparison.bench.ts',
-            'test/bench/failover.bench.ts',
-            'test/bench/postgres.bench.ts',
-          ],
+          include: ['test/quick/**/*.test.ts'],
           // The import of the plugin's image takes a tenth of the time. The test of the installation covers it, and so does the campaign.
-          env: { BENCH: 'short', LAB_OWN_IMAGE: 'imported' },
+          env: { LAB_OWN_IMAGE: 'imported' },
           maxWorkers: 4,
         },
       },

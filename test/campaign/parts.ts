@@ -68,11 +68,11 @@ const likeDocker29 = { DOCKER_MIN_API_VERSION: '1.44', DOCKER_API_VERSION: '1.44
 
 const newEngine = engine('28.5', '--feature=containerd-snapshotter=true', likeDocker29);
 
-/** The short form of a bench that takes too long for `make test`, which has all others. */
+/** The short form of a bench only checks that no figure is missing. */
 const shortBench = (name: string): Step => ({
   name: `short bench of ${name}`,
   projects: ['bench'],
-  files: [`${name}.bench`],
+  files: [`bench/${name}.bench`],
   env: { BENCH: 'short' },
 });
 
@@ -117,6 +117,20 @@ export const parts: readonly Part[] = [
   },
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'backups', steps: [folder('backups')] },
+  {
+    name: 'bench',
+    steps: [
+      'cluster-api',
+      'copy',
+      'disk',
+      'idle',
+      'main',
+      'placement',
+      'registrator',
+      'snapshots',
+      'transfer',
+    ].map(shortBench),
+  },
   { name: 'ceph', steps: [folder('ceph'), shortBench('ceph')] },
   { name: 'old-ceph', steps: [oldCeph] },
   { name: 'cluster', steps: [folder('cluster')] },

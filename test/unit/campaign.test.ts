@@ -19,7 +19,7 @@ it.each(selected)('the campaign finds test files for $what', ({ found }) => {
   expect(found).not.toEqual([]);
 });
 
-it('the campaign runs every test file in its folder', () => {
+it('the campaign runs every test file in its folder, and every bench', () => {
   const found = new Set(selected.flatMap((step) => step.found));
-  expect(all.filter((file) => file.startsWith('test/campaign/') && !found.has(file))).toEqual([]);
+  expect(all.filter((file) => /^test\/(campaign|bench)\//.test(file) && !found.has(file))).toEqual([]);
 });
