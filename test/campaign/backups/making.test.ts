@@ -99,8 +99,8 @@ test.skipIf(whyNoConda !== null)(
       'failed',
       expect.stringContaining('cannot read "/file": input/output error'),
     ]);
-    // Each of the two runs has left a backup and its mark.
-    expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('4');
+    // Each of the two runs has left a backup. The killed one has left no mark: only its number of files shows that it is incomplete.
+    expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('3');
     expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');
     await openebsOk(host, 'backup repo rm vault');
     await server.stop();
