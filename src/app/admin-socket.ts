@@ -11,6 +11,7 @@ import type { Clustering } from '../background/clustering.js';
 import type { Maintenance } from '../background/maintenance.js';
 import type { NodeRequests } from '../cluster/requests/nodes.js';
 import type { Ctx } from '../context.js';
+import { VOLUME_ID } from '../dataplane/volume-id.js';
 import type { AppError } from '../errors.js';
 import { listInventories } from '../inventory/inventory.js';
 import { readJournal } from '../registrator/journal-records.js';
@@ -141,9 +142,10 @@ async function listVolumes(
   { isSharedPool, store }: Volumes['deps'],
 ): Promise<VolumesMessage> {
   const found = volumes.map(async (volume) => {
-    const { id, pool } = volume.status;
+    const { id = '', pool } = volume.status;
+    // The store refuses an ID that the plugin has not created, and one such record must not fail the list.
     const used =
-      id === undefined || pool === undefined || isSharedPool(pool)
+      !VOLUME_ID.test(id) || pool === undefined || isSharedPool(pool)
         ? null
         : await store.allocatedBytes({ pool, volumeId: id });
     return { ...volume, usedBytes: used };
