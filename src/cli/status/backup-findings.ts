@@ -57,7 +57,8 @@ function* sharedFindings(volumes: readonly VolumeMessage[]): Generator<Finding> 
   const all = volumes.flatMap(({ name, status: { backupProblems = [] } }) =>
     backupProblems.filter(isShared).map((problem) => ({ ...problem, name })),
   );
-  for (const [first, ...others] of Map.groupBy(all, ({ text }) => text).values()) {
+  for (const cause of new Set(all.map(({ text }) => text))) {
+    const [first, ...others] = all.filter(({ text }) => text === cause);
     if (first === undefined) continue;
     const names = [first, ...others].map(({ name }) => name);
     const object = `${others.length > 0 ? 'volumes' : 'volume'} ${few(names)}`;
