@@ -8,16 +8,16 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
 import { identifyEngineRun } from './docker/engine-run.js';
 import { AppError } from './errors.js';
-import { BootHold } from './failover/takeover/boot-hold.js';
+import { BootHold } from './services/failover/takeover/boot-hold.js';
 import { armFailPoints } from './lib/fail-points.js';
 import { noteRejectedSettings } from './lib/rejected-settings.js';
 import { sleep } from './lib/sleep.js';
-import { registerCommand, unregisterCommand } from './startup/command.js';
-import { mountDataDirectory } from './startup/data-directory.js';
-import { createVolumeDriver } from './volume-driver/server.js';
+import { registerCommand, unregisterCommand } from './app/startup/command.js';
+import { mountDataDirectory } from './app/startup/data-directory.js';
+import { createVolumeDriver } from './volumes/driver/server.js';
 
 /**
- * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volume-driver/server.ts). The rest is needed to
+ * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volumes/driver/server.ts). The rest is needed to
  * extend the heartbeat: otherwise other hosts would treat this node as unavailable although its containers still run.
  */
 const EXIT_MS = 8500;
@@ -114,9 +114,9 @@ if (accepted === null)
     log.warn({ err }, 'cannot note that the settings are valid: the next start takes longer');
   });
 
-const { StartingService } = await import('./volumes/service/starting-service.js');
-const { createRouter } = await import('./volume-driver/router.js');
-const { startApp } = await import('./app.js');
+const { StartingService } = await import('./volumes/requests/starting-service.js');
+const { createRouter } = await import('./volumes/driver/router.js');
+const { startApp } = await import('./app/app.js');
 
 const service = new StartingService();
 const app = startApp(config, service, {

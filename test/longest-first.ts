@@ -13,9 +13,9 @@ const LONGEST = [
   'unit/registrator/restart.test.ts',
   'integration/claims.test.ts',
   'contract/etcd-faults.test.ts',
-  'unit/volumes/service/creation.test.ts',
+  'unit/volumes/requests/creation.test.ts',
   'unit/volumes/crash-model.test.ts',
-  'unit/projects/project-service.test.ts',
+  'unit/services/projects/project-service.test.ts',
   // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is made.
   'quick/install.test.ts',
   'quick/registry.test.ts',

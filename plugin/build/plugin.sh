@@ -60,7 +60,7 @@ prune_modules() {
     find "$1" -type d -empty -delete
 }
 
-# add_command ROOTFS: adds what the plugin copies to the host as `docker openebs` (src/startup/command.ts). Links stand for Node and
+# add_command ROOTFS: adds what the plugin copies to the host as `docker openebs` (src/app/startup/command.ts). Links stand for Node and
 # its libraries, which the plugin has anyway.
 add_command() {
     folder=$1/app/command
@@ -116,7 +116,7 @@ if is_root && [ "$(uname -s)" = Linux ]; then
     mknod -m 666 "$new/dev/null" c 1 3
     mknod -m 666 "$new/dev/urandom" c 1 9
     # app.js and config.js import all modules, but start nothing.
-    chroot "$new" /usr/bin/node -e 'Promise.all([import("/app/dist/app.js"), import("/app/dist/config/config.js")])
+    chroot "$new" /usr/bin/node -e 'Promise.all([import("/app/dist/app/app.js"), import("/app/dist/config/config.js")])
         .catch((error) => { console.error(error); process.exit(1); })' ||
         die 'the plugin does not load in its root file system' \
             'if a package is missing, prune_modules in plugin/build/plugin.sh has removed too much'

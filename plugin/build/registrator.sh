@@ -20,7 +20,7 @@ if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$bui
     if is_root && [ "$(uname -s)" = Linux ]; then
         mknod -m 666 "$tree/dev/null" c 1 3
         mknod -m 666 "$tree/dev/urandom" c 1 9
-        chroot "$tree" /usr/bin/node /app/dist/standalone/main.js --version >/dev/null ||
+        chroot "$tree" /usr/bin/node /app/dist/registrator/standalone/main.js --version >/dev/null ||
             die 'the registrator does not load in its root file system' 'see the messages above; if a program or library is missing, add it in plugin/build/base/registrator.sh'
         rm "$tree/dev/null" "$tree/dev/urandom"
     fi
@@ -32,7 +32,7 @@ if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$bui
     cat >"$image/config.json" <<END
 {"architecture":"$architecture","os":"linux","created":"1970-01-01T00:00:00Z",
 "config":{"Entrypoint":["/usr/bin/env","MALLOC_ARENA_MAX=2","/usr/bin/node","--max-semi-space-size=1",
-"--max-old-space-size=512","/app/dist/standalone/main.js"],"WorkingDir":"/","Labels":{"openebs.image":"registrator"}},
+"--max-old-space-size=512","/app/dist/registrator/standalone/main.js"],"WorkingDir":"/","Labels":{"openebs.image":"registrator"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$(sha256sum "$image/layer.tar" | cut -c1-64)"]}}
 END
     printf '[{"Config":"config.json","RepoTags":["openebs/registrator:%s","openebs/registrator:latest"],"Layers":["layer.tar"]}]\n' \

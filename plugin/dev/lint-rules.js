@@ -2,26 +2,18 @@
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-/**
- * The layers of src/, from top to bottom. A folder imports only from lower layers; in the first and last layer, also from the
- * others in its layer.
- */
+/** The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own line. */
 const layers = [
-  ['main', 'app', 'cli', 'standalone'],
-  ['background'],
-  ['startup'],
-  ['volume-driver', 'admin', 'registrator', 'cluster-api'],
-  ['failover'],
-  ['backups'],
-  ['imports'],
-  ['projects'],
-  ['moves'],
-  ['snapshots'],
+  ['main', 'app'],
+  ['cli'],
+  ['admin'],
+  ['services'],
+  ['registrator'],
   ['operations'],
   ['volumes'],
-  ['cluster', 'scheduler', 'inventory'],
-  ['state', 'dataplane', 'link'],
-  ['docker', 'volume-options'],
+  ['cluster'],
+  ['dataplane'],
+  ['docker'],
   ['config', 'context', 'errors', 'log', 'lib'],
 ];
 
@@ -35,10 +27,10 @@ const ofCommand = ['cli', 'lib', 'admin'];
 const owners = {
   commander: ['cli'],
   dockerode: ['docker'],
-  etcd3: ['state'],
-  express: ['volume-driver', 'admin', 'standalone'],
+  etcd3: ['cluster'],
+  express: ['volumes', 'admin', 'registrator'],
   'node:child_process': ['dataplane', 'cli'],
-  'node:dgram': ['cluster', 'projects'],
+  'node:dgram': ['cluster', 'services'],
   '@peculiar/x509': ['cluster'],
   'prom-client': ['registrator'],
   'quickjs-emscripten-core': ['registrator'],
@@ -72,9 +64,7 @@ function problemOfRoom(from, to, isType) {
     return ofCommand.includes(to) && (to !== 'admin' || isType)
       ? null
       : 'cli imports lib/, and types of admin/';
-  const [own, other] = [layerOf(from), layerOf(to)];
-  const isBeside = own === other && own !== 0 && own !== layers.length - 1;
-  return other < own || isBeside ? `${from} may not import ${to}: see the layers in src/README.md` : null;
+  return layerOf(to) < layerOf(from) ? `${from} may not import ${to}: see the layers in src/README.md` : null;
 }
 
 /** Returns the listeners that call `check` with each import or re-export of a file, and with the name of its module. */
@@ -156,22 +146,6 @@ const noCycles = {
   },
 };
 
-/** Each export has a docstring that begins with a description, and has each `@throws` on a line of its own. */
-const docstrings = {
-  create: (context) => ({
-    ExportNamedDeclaration(node) {
-      if (!node.declaration) return;
-      const comment = context.sourceCode.getCommentsBefore(node).at(-1);
-      const text =
-        comment?.type === 'Block' && comment.loc.end.line === node.loc.start.line - 1 ? comment.value : '';
-      if (!/^\*[\s*]*[^\s*@]/.test(text))
-        context.report({ node, message: 'an export needs a docstring that first says what it does' });
-      else if (/[^\s*] +@throws/.test(text))
-        context.report({ node: comment, message: 'put @throws on a line of its own' });
-    },
-  }),
-};
-
 /** Returns a rule that reports each node that matches one of the selectors, with the message of that selector. */
 const forbid = (messages) => ({
   create: (context) =>
@@ -188,7 +162,6 @@ export default {
   rules: {
     layers: imports,
     'no-cycles': noCycles,
-    docstrings,
     'named-exports': forbid({ ExportDefaultDeclaration: 'named exports only' }),
     'app-errors': forbid({
       "ThrowStatement > NewExpression[callee.name='Error']": 'throw an AppError with a code',

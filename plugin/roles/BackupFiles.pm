@@ -1,4 +1,4 @@
-# Runs in the job of restic, and adds what restic lacks (src/backups/restic/backup-files.ts).
+# Runs in the job of restic, and adds what restic lacks (src/services/backups/restic/backup-files.ts).
 #
 # A list of sparse files has one line for each: the bytes in its holes, its size, and its path in hexadecimal.
 package BackupFiles;

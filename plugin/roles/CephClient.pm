@@ -1,6 +1,6 @@
 package CephClient;
 
-# Runs Ceph's programs for the plugin, for all Ceph pools (src/dataplane/ceph/client.ts). It keeps no key: each request brings its own.
+# Runs Ceph's programs for the plugin, for all Ceph pools (src/dataplane/pools/ceph/client/client.ts). It keeps no key: each request brings its own.
 #
 #   run   The role answers `ready`. The plugin then sends the fields of a job (Job.pm), and gets fields of the same form: any number
 #         of `output` and `errors`, then `exit`. The program reads the file `input`. The files are in memory, in a directory of their own,

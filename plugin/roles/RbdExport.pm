@@ -1,4 +1,4 @@
-# Runs a program that sees an RBD image as a file, in a job (src/dataplane/store/rbd/exports.ts). qemu-storage-daemon exports the
+# Runs a program that sees an RBD image as a file, in a job (src/dataplane/pools/ceph/exports.ts). qemu-storage-daemon exports the
 # image over FUSE.
 #
 # It decides nothing. However the program ends, it lets QEMU close the image: Ceph keeps the lock of a killed client for 30 s.

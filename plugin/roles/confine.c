@@ -1,5 +1,5 @@
 /*
- * Runs a program that keeps CAP_SYS_ADMIN only for the extended attributes `trusted.*` (src/backups/restic/commands.ts).
+ * Runs a program that keeps CAP_SYS_ADMIN only for the extended attributes `trusted.*` (src/services/backups/restic/commands.ts).
  *
  * Usage: openebs-mounter confine PROGRAM [ARGUMENT...]
  *

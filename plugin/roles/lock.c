@@ -305,7 +305,7 @@ static void describe_own_claim(void *image)
     free(address);
 }
 
-/* Such an image is a mixture of two times (src/dataplane/store/rbd/rollback.ts). No record says so after the loss of that host. */
+/* Such an image is a mixture of two times (src/dataplane/pools/ceph/rollback.ts). No record says so after the loss of that host. */
 static void reject_unfinished_rollback(void *image)
 {
     char value[TEXT_BYTES];

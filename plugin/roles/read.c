@@ -1,5 +1,5 @@
 /*
- * Runs a program that reads the files of a private copy of a volume at /data (src/backups/restic/image.ts).
+ * Runs a program that reads the files of a private copy of a volume at /data (src/services/backups/restic/image.ts).
  *
  * Usage: openebs-mounter read FILE SECTOR-BYTES TYPE formatted|unformatted OWNER PROGRAM [ARGUMENT...]
  *

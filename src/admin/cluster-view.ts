@@ -1,13 +1,13 @@
 /** Shows the cluster and its nodes: from shared state, or from this host's cache if shared state does not answer. */
 import { type Ctx, withDeadline } from '../context.js';
-import { isNearlyFull } from '../dataplane/store/pool-space.js';
+import { isNearlyFull } from '../dataplane/pools/pool-space.js';
 import { AppError } from '../errors.js';
-import type { Codec } from '../state/codec.js';
-import { findEtcdError } from '../state/etcd-error.js';
-import { keys } from '../state/keys.js';
-import { type NodeRecord, records } from '../state/records.js';
-import type { RecordCache } from '../state/record-cache.js';
-import type { Entry, State } from '../state/state.js';
+import type { Codec } from '../cluster/state/codec.js';
+import { findEtcdError } from '../cluster/state/etcd-error.js';
+import { keys } from '../cluster/state/keys.js';
+import { type NodeRecord, records } from '../cluster/state/records.js';
+import type { RecordCache } from '../cluster/state/record-cache.js';
+import type { Entry, State } from '../cluster/state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type {
   ClusterMessage,

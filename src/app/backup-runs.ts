@@ -1,7 +1,7 @@
 /** Connects the making of backups with the engine, the snapshots and the repositories. */
 import type { BackupRunRouteDeps } from '../admin/routes/backup-runs.js';
-import { type Making, startMaking } from '../backups/making/build.js';
-import type { MakingDeps } from '../backups/making/deps.js';
+import { type Making, startMaking } from '../services/backups/making/build.js';
+import type { MakingDeps } from '../services/backups/making/deps.js';
 import type { Ctx } from '../context.js';
 import { createRunInContainer } from '../docker/container-commands.js';
 import { createProjectEngine } from '../docker/project-engine.js';

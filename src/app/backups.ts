@@ -1,11 +1,11 @@
 /** Connects restic and the repositories, on which backups and restores build. */
 import type { RepositoryRouteDeps } from '../admin/routes/repositories.js';
-import { type Catalog, createCatalog } from '../backups/repositories/catalog.js';
-import { createRepositories, type Repositories } from '../backups/repositories/repositories.js';
-import { RepositoryService } from '../backups/repositories/repository-service.js';
-import { AllowedRepositories } from '../backups/restic/allowed-repositories.js';
-import { buildRestic } from '../backups/restic/build.js';
-import type { Restic } from '../backups/restic/restic.js';
+import { type Catalog, createCatalog } from '../services/backups/repositories/catalog.js';
+import { createRepositories, type Repositories } from '../services/backups/repositories/repositories.js';
+import { RepositoryService } from '../services/backups/repositories/repository-service.js';
+import { AllowedRepositories } from '../services/backups/restic/allowed-repositories.js';
+import { buildRestic } from '../services/backups/restic/build.js';
+import type { Restic } from '../services/backups/restic/restic.js';
 import type { Ctx } from '../context.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import type { ClusterState } from './cluster-state.js';

@@ -5,17 +5,17 @@ import {
   readAddresses,
   readBoot,
   rejectWritesOfClone,
-} from '../background/duplicate-node.js';
+} from './background/duplicate-node.js';
 import type { Ctx } from '../context.js';
-import { createInventory, type Inventory } from '../inventory/inventory.js';
-import type { HostLink } from '../link/host-link.js';
+import { createInventory, type Inventory } from '../cluster/inventory/inventory.js';
+import type { HostLink } from '../cluster/link/host-link.js';
 import { LocalRequests } from '../operations/local-requests.js';
 import { Operations } from '../operations/operations.js';
-import { openLink } from '../startup/open-link.js';
-import { openRecords } from '../startup/shared-state.js';
-import type { RecordCache } from '../state/record-cache.js';
-import type { LinkRecord } from '../state/records.js';
-import type { State } from '../state/state.js';
+import { openLink } from './startup/open-link.js';
+import { openRecords } from './startup/shared-state.js';
+import type { RecordCache } from '../cluster/state/record-cache.js';
+import type { LinkRecord } from '../cluster/state/records.js';
+import type { State } from '../cluster/state/state.js';
 import { Liveness } from '../volumes/records/liveness.js';
 import { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { Host } from './host.js';

@@ -10,8 +10,8 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import { findRoleProcesses, type HostMounts } from '../dataplane/mounts/host-view.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import { targetName } from '../dataplane/roles/role-container.js';
-import { BACKING_FILE, backingFile } from '../dataplane/store/file/layout.js';
-import { identify } from '../dataplane/store/file/pools.js';
+import { BACKING_FILE, backingFile } from '../dataplane/pools/file/layout.js';
+import { identify } from '../dataplane/pools/file/pools.js';
 import type { Engine } from '../docker/engine.js';
 import { DeadDevices, devicesFile, hiddenBy } from '../volumes/using/dead-devices.js';
 

@@ -6,25 +6,25 @@ import { makeDirectories } from '../dataplane/directories.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import { ContainerJobs } from '../dataplane/jobs/container-jobs.js';
 import type { HostView } from '../dataplane/mounts/host-view.js';
-import type { PoolMounts } from '../dataplane/pools/pool-mounts.js';
+import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
 import { locateCephImage } from '../docker/ceph-image.js';
 import { createEngine, disablePlugin, type Engine } from '../docker/engine.js';
 import { readPackedImage } from '../docker/own-image.js';
 import { AppError } from '../errors.js';
-import { mountDataDirectory } from '../startup/data-directory.js';
-import type { HostChecks } from '../startup/host-checks.js';
-import { rejectLostState } from '../startup/lost-state.js';
+import { mountDataDirectory } from './startup/data-directory.js';
+import type { HostChecks } from './startup/host-checks.js';
+import { rejectLostState } from './startup/lost-state.js';
 import {
   type LoadedIdentity,
   loadNodeIdentity,
   readPluginId,
   readPluginVersion,
   saveCluster,
-} from '../startup/node-identity.js';
-import { rejectSecondPlugin } from '../startup/other-plugins.js';
-import { connectState, type SharedState } from '../startup/shared-state.js';
-import type { StartingService } from '../volumes/service/starting-service.js';
+} from './startup/node-identity.js';
+import { rejectSecondPlugin } from './startup/other-plugins.js';
+import { connectState, type SharedState } from './startup/shared-state.js';
+import type { StartingService } from '../volumes/requests/starting-service.js';
 import { createRepairLog, type RepairLog } from '../volumes/upkeep/repair-log.js';
 import { stopWritesBelowState } from './hidden-state.js';
 

@@ -1,8 +1,8 @@
 /** Connects imports with the engine and with the jobs of this host. */
 import { createProjectEngine } from '../docker/project-engine.js';
-import type { ImportDeps } from '../imports/deps.js';
-import { JobDirectories } from '../imports/directories.js';
-import { Imports } from '../imports/imports.js';
+import type { ImportDeps } from '../services/imports/deps.js';
+import { JobDirectories } from '../services/imports/directories.js';
+import { Imports } from '../services/imports/imports.js';
 import type { ProjectParts } from './projects.js';
 
 /** Builds the service. Its kind of operation must be given to the runner. */

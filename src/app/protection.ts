@@ -2,11 +2,11 @@
 import { freemem } from 'node:os';
 import type { Ctx } from '../context.js';
 import { createStandbyEngine } from '../docker/standby-engine.js';
-import type { FailoverDeps } from '../failover/deps.js';
-import type { ProtectionDeps } from '../failover/protection/deps.js';
-import { Protection } from '../failover/protection/protection.js';
-import { keys } from '../state/keys.js';
-import { records } from '../state/records.js';
+import type { FailoverDeps } from '../services/failover/deps.js';
+import type { ProtectionDeps } from '../services/failover/protection/deps.js';
+import { Protection } from '../services/failover/protection/protection.js';
+import { keys } from '../cluster/state/keys.js';
+import { records } from '../cluster/state/records.js';
 import { decodeAll } from '../volumes/records/known-volumes.js';
 import type { ProjectParts } from './projects.js';
 

@@ -1,4 +1,4 @@
-/** Client of the Docker API of the cluster (src/cluster-api/). */
+/** Client of the Docker API of the cluster (src/cluster/docker-api/). */
 import type { IncomingMessage } from 'node:http';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';

@@ -10,8 +10,8 @@
  */
 import { type Ctx, withDeadline } from '../context.js';
 import { hasCode } from '../errors.js';
-import { keys } from '../state/keys.js';
-import type { EtcdMaintenance, Members, MemberStatus } from '../state/members.js';
+import { keys } from './state/keys.js';
+import type { EtcdMaintenance, Members, MemberStatus } from './state/members.js';
 import type { ManagerLock } from './members/manager-lock.js';
 import { QUOTA_BYTES } from './members/etcd-container.js';
 import type { MemberView, ObservedCluster } from './members/observation.js';

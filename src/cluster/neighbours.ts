@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { type Ctx, withDeadline } from '../context.js';
-import { clockRoute } from '../link/clock.js';
-import type { Address, LinkCalls, LinkHost } from '../link/link.js';
-import type { PeerRecord } from '../state/records.js';
+import { clockRoute } from './link/clock.js';
+import type { Address, LinkCalls, LinkHost } from './link/link.js';
+import type { PeerRecord } from './state/records.js';
 
 /** The result of the check of one other host. */
 export interface NeighbourReport {

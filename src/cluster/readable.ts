@@ -1,6 +1,6 @@
 import type { Ctx } from '../context.js';
-import type { Codec } from '../state/codec.js';
-import type { Entry } from '../state/state.js';
+import type { Codec } from './state/codec.js';
+import type { Entry } from './state/state.js';
 
 /** Skips damaged records, so that they do not stop the caller, and logs the consequence. */
 export function readable<T>(

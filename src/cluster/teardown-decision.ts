@@ -6,10 +6,10 @@
 import { randomUUID } from 'node:crypto';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import { keys } from '../state/keys.js';
-import { readNames } from '../state/node-names.js';
-import { records, type TeardownRecord } from '../state/records.js';
-import type { State } from '../state/state.js';
+import { keys } from './state/keys.js';
+import { readNames } from './state/node-names.js';
+import { records, type TeardownRecord } from './state/records.js';
+import type { State } from './state/state.js';
 import { listNames } from './requests/nodes.js';
 
 /** The options of `cluster down`. */

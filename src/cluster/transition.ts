@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
-import { poolMarker } from '../dataplane/store/file/layout.js';
+import { poolMarker } from '../dataplane/pools/file/layout.js';
 import type { Engine } from '../docker/engine.js';
 import { readJsonFile, removeDurably, writeFileAtomic } from '../lib/files.js';
 import { failPoint } from '../lib/fail-points.js';

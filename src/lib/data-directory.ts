@@ -1,6 +1,6 @@
 /**
  * Decides about the setting DATA_DIR, for the installer and for the plugin, which mounts that directory at the state directory
- * (startup/data-directory.ts).
+ * (app/startup/data-directory.ts).
  *
  * Both directories get a note with the setting. The one below the mount is visible while the disk is missing, and after the
  * plugin was installed again without its settings: the host then does not start as a new one.

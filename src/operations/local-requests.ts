@@ -17,7 +17,7 @@ import {
   unlessMissing,
   writeFileAtomic,
 } from '../lib/files.js';
-import type { OperationRecord } from '../state/records.js';
+import type { OperationRecord } from '../cluster/state/records.js';
 
 const requestShape = z.object({ kind: z.string(), parameters: z.unknown() });
 

@@ -1,6 +1,6 @@
 /** Keeps the volumes of shared pools independent of a host that is lost: their data is still there, so their services must go on. */
 import type { Ctx } from '../context.js';
-import type { OperationRecord, VolumeRecord } from '../state/records.js';
+import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import { controllerOf, isShared, withController } from '../volumes/records/volume.js';

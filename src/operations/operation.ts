@@ -4,7 +4,7 @@
  */
 import type { z } from 'zod';
 import type { Ctx } from '../context.js';
-import type { Reservation } from '../state/records.js';
+import type { Reservation } from '../cluster/state/records.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 
 /** Defines one kind of operation: its parameters and its steps. */

@@ -10,7 +10,7 @@ import { AppError } from '../errors.js';
 import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
 import { sleep } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
-import type { OperationRecord, VolumeRecord } from '../state/records.js';
+import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { describeGrowth, mustFileSystemGrow, withWantedSize } from '../volumes/records/growth.js';
 import { isUnavailable } from '../volumes/records/liveness.js';

@@ -1,7 +1,7 @@
 /** The metrics about the whole cluster. Each host reports them, so that a host that is down does not take its alerts with it. */
 import type { MemberReport } from '../cluster/members/formation-view.js';
-import type { CephHealth } from '../dataplane/ceph/health.js';
-import type { VolumeState } from '../volumes/service/volume-service.js';
+import type { CephHealth } from '../dataplane/pools/ceph/client/health.js';
+import type { VolumeState } from '../volumes/requests/volume-service.js';
 import { mapped, type MetricGroup } from './metric-group.js';
 
 /** The cluster as this host sees it. All keys are names. */

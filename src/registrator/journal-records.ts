@@ -18,9 +18,9 @@ import {
 import { AppError } from '../errors.js';
 import { roleInEvent } from '../lib/container-labels.js';
 import { isSecret } from '../lib/secrets.js';
-import { keys } from '../state/keys.js';
-import { type EventRecord, records } from '../state/records.js';
-import type { Entry, State } from '../state/state.js';
+import { keys } from '../cluster/state/keys.js';
+import { type EventRecord, records } from '../cluster/state/records.js';
+import type { Entry, State } from '../cluster/state/state.js';
 
 /** A record further in the future than this comes from a wrong clock. Smaller differences between hosts are normal. */
 export const CLOCK_TOLERANCE_NANO = 3_600_000_000_000n;

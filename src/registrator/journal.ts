@@ -17,9 +17,9 @@ import { AppError, hasCode } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
-import { keys } from '../state/keys.js';
-import { records } from '../state/records.js';
-import type { Entry, State } from '../state/state.js';
+import { keys } from '../cluster/state/keys.js';
+import { records } from '../cluster/state/records.js';
+import type { Entry, State } from '../cluster/state/state.js';
 import {
   CLOCK_TOLERANCE_NANO,
   isRoutineEvent,

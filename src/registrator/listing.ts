@@ -2,8 +2,8 @@
 import type { Ctx } from '../context.js';
 import { hostPort } from '../lib/addresses.js';
 import { asList, asObject, asText, parseJson } from '../lib/json.js';
-import { keys } from '../state/keys.js';
-import type { State } from '../state/state.js';
+import { keys } from '../cluster/state/keys.js';
+import type { State } from '../cluster/state/state.js';
 import { publishedContainer, routesOf } from './traefik/container-routes.js';
 import { NEWEST } from './traefik/versions.js';
 

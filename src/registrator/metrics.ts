@@ -7,10 +7,10 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
-import type { PoolSpace } from '../dataplane/store/pool-space.js';
+import type { PoolSpace } from '../dataplane/pools/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
-import type { VolumeRecord } from '../state/records.js';
+import type { VolumeRecord } from '../cluster/state/records.js';
 import type { BackupHealth } from '../volumes/records/backup-health.js';
 import type { Use } from '../volumes/space/volume-use.js';
 import { type ClusterFacts, clusterGroups } from './cluster-metrics.js';

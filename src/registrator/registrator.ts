@@ -16,7 +16,7 @@ import type { EventStream } from '../docker/event-stream.js';
 import type { EngineObjects, Inspected, ObjectKind } from '../docker/objects.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
-import type { State } from '../state/state.js';
+import type { State } from '../cluster/state/state.js';
 import type { Backends, CloseMode, BackendStats } from './backends/backend.js';
 import { signalsNote, StoppingContainers } from './container-life.js';
 import { openRunFile, type RunDirectory } from './run-files.js';

@@ -1,7 +1,7 @@
 /** Chooses the host that stores a new volume. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../context.js';
-import { reserveOf } from '../dataplane/store/pool-space.js';
+import { reserveOf } from '../dataplane/pools/pool-space.js';
 import { AppError } from '../errors.js';
 import {
   anywhere,
@@ -12,10 +12,10 @@ import {
 } from '../lib/placement.js';
 import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
-import { findLackOfRoom, hasName } from '../scheduler/built-in.js';
-import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
-import type { FillingMark, NodeRecord, VolumeRecord } from '../state/records.js';
-import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
+import { findLackOfRoom, hasName } from '../cluster/scheduler/built-in.js';
+import type { Host, RankedHost, Verdict, Workload } from '../cluster/scheduler/scheduler.js';
+import type { FillingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
+import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import { checkRepositoryOption } from './records/backup-plan.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
@@ -48,11 +48,6 @@ export interface NewVolume {
 export interface NewFilling {
   readonly mark: FillingMark;
   readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
-}
-
-/** What the scheduler says about a host, with the name that users see. */
-export interface RankedHost extends Verdict {
-  readonly hostname: string;
 }
 
 /** The replicas of each node, with the names of their volumes. */

@@ -2,12 +2,9 @@
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { parsePlacementDefaults } from '../lib/placement.js';
-import type { Workload } from '../scheduler/scheduler.js';
+import type { ContainerRanking, RankedHost } from '../cluster/scheduler/scheduler.js';
 import type { VolumeDeps } from './deps.js';
-import { isPlaced, type RankedHost, rankFor, rankHosts, readNewVolume } from './placement.js';
-
-/** A container that needs a host. */
-export type NewContainer = Omit<Workload, 'kind' | 'from'>;
+import { isPlaced, rankFor, rankHosts, readNewVolume } from './placement.js';
 
 /** A volume as `docker volume create` would ask for it. */
 export interface VolumeRequest {
@@ -16,21 +13,12 @@ export interface VolumeRequest {
 }
 
 /** The requests about placement. */
-export interface Scheduling {
+export interface Scheduling extends ContainerRanking {
   /**
    * Ranks all hosts for a volume, the best first.
    * @throws `invalid_argument`
    */
   explain(request: VolumeRequest): Promise<readonly RankedHost[]>;
-  /**
-   * Ranks all hosts for a container, the best first.
-   * @param ports node -> the ports that its containers publish
-   */
-  rankForContainer(
-    ctx: Ctx,
-    container: NewContainer,
-    ports: ReadonlyMap<string, readonly number[]>,
-  ): Promise<readonly RankedHost[]>;
   /** Returns the cluster's default placement options, which are empty if it has none. */
   default(): string;
   /**

@@ -1,7 +1,7 @@
 /** Errors that several files report about an unavailable volume. */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
-import type { FillingMark, Reservation } from '../state/records.js';
+import type { FillingMark, Reservation } from '../cluster/state/records.js';
 
 /** What users can do about two hosts with the same node ID. */
 export const CLONE_REMEDY =

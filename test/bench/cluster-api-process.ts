@@ -5,10 +5,10 @@
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../src/cluster/engines/host-sockets.js';
-import { serveClusterApi } from '../../src/cluster-api/server.js';
+import { serveClusterApi } from '../../src/cluster/docker-api/server.js';
 import { createLog } from '../../src/log.js';
-import { keys } from '../../src/state/keys.js';
-import { records } from '../../src/state/records.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { records } from '../../src/cluster/state/records.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { peerAt, startAuthorityLink } from '../support/link.js';
 

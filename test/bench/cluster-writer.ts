@@ -14,7 +14,7 @@ import { Agent, request } from 'node:https';
 import { createRequire } from 'node:module';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import type * as Etcd3 from 'etcd3';
-import type * as EtcdState from '../../src/state/etcd/etcd-state.js';
+import type * as EtcdState from '../../src/cluster/state/etcd/etcd-state.js';
 import { say } from '../support/say.js';
 
 /** The outcome of a write. Times are in milliseconds of the machine's monotonic clock. */

@@ -2,7 +2,7 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'vitest';
-import { copyFile } from '../../src/dataplane/store/file/keeper-jobs.js';
+import { copyFile } from '../../src/dataplane/pools/file/keeper-jobs.js';
 import { execOk } from '../support/exec.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { atLeast, BULK_MIB, median, report, sized } from './table.js';

@@ -9,7 +9,7 @@ import { freePort } from '../support/free-ports.js';
 import { nodeOptions } from './node-options.js';
 
 /** The image of the registrator contains a copy of the plugin's program. */
-const main = resolve('build/plugin/rootfs/app/dist/standalone/main.js');
+const main = resolve('build/plugin/rootfs/app/dist/registrator/standalone/main.js');
 
 export interface RegistratorProcess {
   readonly pid: number;

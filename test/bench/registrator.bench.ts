@@ -13,9 +13,9 @@ import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js
 import { loadUserPolicy } from '../../src/registrator/policies/user-policies.js';
 import { Sandbox } from '../../src/registrator/policies/sandbox.js';
 import { createInstance, subjectOf } from '../../src/registrator/policies/policy.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import { keys } from '../../src/state/keys.js';
-import type { State } from '../../src/state/state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { startLabHost } from '../support/lab.js';

@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll } from 'vitest';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import type { State } from '../../src/state/state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { createTcpProxy, type TcpProxy } from '../support/tcp-proxy.js';
 import { context } from './state-contract.js';

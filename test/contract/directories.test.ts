@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { Jobs } from '../../src/dataplane/jobs/jobs.js';
-import { type Copying, JobDirectories } from '../../src/imports/directories.js';
+import { type Copying, JobDirectories } from '../../src/services/imports/directories.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDirectories, type DirectoryWorld } from '../fakes/directories.js';
 import { BUILD_MS, buildImage, createImageJobs } from '../support/image-jobs.js';

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { type Discovery, findLimits, formatAddress } from '../../src/cluster/discovery/discovery.js';
 import { createLog } from '../../src/log.js';
-import type { Address } from '../../src/link/link.js';
+import type { Address } from '../../src/cluster/link/link.js';
 
 /** A discovery, and the source of its addresses, which the test controls. */
 export interface DiscoveryWorld {

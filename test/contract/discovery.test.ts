@@ -5,7 +5,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Discovery, formatAddress } from '../../src/cluster/discovery/discovery.js';
-import type { Address } from '../../src/link/link.js';
+import type { Address } from '../../src/cluster/link/link.js';
 import { announce } from '../../src/cluster/discovery/multicast.js';
 import {
   createDiscovery,

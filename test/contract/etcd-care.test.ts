@@ -3,7 +3,7 @@ import { DatabaseUpkeep, isUpkeepHost } from '../../src/cluster/database-upkeep.
 import { createManagerLock } from '../../src/cluster/members/manager-lock.js';
 import { Observation } from '../../src/cluster/members/observation.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState, type EtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState, type EtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { leaderOf, startMembers, type TestEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 import { context } from './state-contract.js';

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { startEtcd, startMembers } from '../support/etcd.js';
 import { eventually } from '../support/eventually.js';
 import { ctx, log, untilAnswered } from './bad-wire.js';

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { createFaultyConnection, ctx, log, untilAnswered } from './bad-wire.js';
 import { createMirror, freshPrefix, until } from './state-contract.js';
 

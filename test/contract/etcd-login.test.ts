@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { ctx, log } from './bad-wire.js';
 import { createMirror, until } from './state-contract.js';
-import { AccessDeniedError } from '../../src/state/state.js';
+import { AccessDeniedError } from '../../src/cluster/state/state.js';
 
 const base64 = (text: string) => Buffer.from(text).toString('base64');
 

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { leaderOf, startMembers } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 import { context, freshPrefix } from './state-contract.js';

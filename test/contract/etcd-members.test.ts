@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState, type EtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState, type EtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { startMembers, type TestEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 

@@ -1,6 +1,6 @@
 import { afterEach, expect, it } from 'vitest';
 import { createLog } from '../../src/log.js';
-import { createEtcdState, type EtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState, type EtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { startMembers, type TestEtcd } from '../support/etcd.js';
 import { context } from './state-contract.js';
 

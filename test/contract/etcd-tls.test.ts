@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ensureCertificates, type Certificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import type { State } from '../../src/state/state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { filesIn, startEtcd, type TestEtcd } from '../support/etcd.js';
 import { context, createMirror, describeState, until } from './state-contract.js';
 

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { createFaultyConnection, ctx, log, untilAnswered } from './bad-wire.js';
 import { context, createMirror, freshPrefix, until } from './state-contract.js';
-import { EtcdError, findEtcdError } from '../../src/state/etcd-error.js';
+import { EtcdError, findEtcdError } from '../../src/cluster/state/etcd-error.js';
 
 const wire = createFaultyConnection();
 

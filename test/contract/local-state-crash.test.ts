@@ -11,7 +11,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { FailPoint } from '../../src/lib/fail-points.js';
 import { createLog } from '../../src/log.js';
-import { openLocalState } from '../../src/state/local/local-state.js';
+import { openLocalState } from '../../src/cluster/state/local/local-state.js';
 import { eventually } from '../support/eventually.js';
 import { createRandom } from '../support/random.js';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
 import {
   identifyBacking,
   inodeOf,
@@ -14,9 +14,9 @@ import {
   markOutdated,
   rejectReplaced,
   releaseFile,
-} from '../../src/dataplane/store/file/identity.js';
-import { backingDirectory } from '../../src/dataplane/store/file/layout.js';
-import { LostDataError, type Replica, type Store } from '../../src/dataplane/store/store.js';
+} from '../../src/dataplane/pools/file/identity.js';
+import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';
+import { LostDataError, type Replica, type Store } from '../../src/dataplane/pools/store.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { storeMounter } from '../fakes/mounter.js';

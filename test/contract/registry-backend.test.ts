@@ -12,7 +12,7 @@ import {
   ConsulBackend,
 } from '../../src/registrator/backends/consul/consul-backend.js';
 import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { startConsul, type TestConsul, whyNoConsul } from '../support/consul.js';
 import { filesIn, startEtcd } from '../support/etcd.js';
 import { eventually } from '../support/eventually.js';

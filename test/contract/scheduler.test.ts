@@ -5,8 +5,8 @@ import { createServer, type Server } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, expect, it } from 'vitest';
-import { builtInScheduler } from '../../src/scheduler/built-in.js';
-import { createExternalScheduler, createScheduler } from '../../src/scheduler/external.js';
+import { builtInScheduler } from '../../src/cluster/scheduler/built-in.js';
+import { createExternalScheduler, createScheduler } from '../../src/cluster/scheduler/external.js';
 import { describeScheduler, host, newCtx, workload } from './scheduler-contract.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'scheduler-'));

@@ -1,7 +1,7 @@
 /** The space that shared blocks need, on real pools. test/campaign/undo/space.test.ts shows it with containers. */
 import { closeSync, fsyncSync, openSync, statfsSync, writeSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import type { VolumeRecord } from '../../src/state/records.js';
+import type { VolumeRecord } from '../../src/cluster/state/records.js';
 import { replicaOf } from '../../src/volumes/records/volume.js';
 import { SnapshotSpace, type SnapshotSpaceDeps } from '../../src/volumes/space/snapshot-space.js';
 import { readyVolumeWith } from '../fakes/volume.js';

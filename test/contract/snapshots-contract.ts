@@ -1,8 +1,8 @@
 /** What the `Snapshots` of each store must do. See snapshots.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { SnapshotLabel } from '../../src/dataplane/store/snapshots.js';
-import type { Replica, ReplicaKey, Store } from '../../src/dataplane/store/store.js';
+import type { SnapshotLabel } from '../../src/dataplane/pools/snapshots.js';
+import type { Replica, ReplicaKey, Store } from '../../src/dataplane/pools/store.js';
 
 /** A store with a pool, and what can happen to its data. `write` may return a promise. */
 export interface SnapshotsUnderTest {

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createLog } from '../../src/log.js';
-import { readTogether, type State, type WatchEvent } from '../../src/state/state.js';
+import { readTogether, type State, type WatchEvent } from '../../src/cluster/state/state.js';
 
 export function context(signal: AbortSignal = new AbortController().signal): Ctx {
   return { log: createLog('silent'), signal, requestId: 'test' };

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { Targets, TargetSpec } from '../../src/dataplane/targets/targets.js';
+import type { Targets, TargetSpec } from '../../src/dataplane/vsm/targets.js';
 
 /** A host that stores volumes. */
 export interface TargetsWorld {

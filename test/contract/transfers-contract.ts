@@ -1,8 +1,8 @@
 /** What the `Transfers` of each store must do. See snapshots.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { Replica } from '../../src/dataplane/store/store.js';
-import type { Pass } from '../../src/dataplane/store/transfers.js';
+import type { Replica } from '../../src/dataplane/pools/store.js';
+import type { Pass } from '../../src/dataplane/pools/transfers.js';
 import { ignore, labelOf, type SnapshotsUnderTest } from './snapshots-contract.js';
 
 const MIB = 2 ** 20;

@@ -7,10 +7,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
-import { keys } from '../../src/state/keys.js';
-import { openRecordCache, type RecordCache } from '../../src/state/record-cache.js';
-import { type AttachmentRecord, type Deletion, records, type VolumeRecord } from '../../src/state/records.js';
-import type { State } from '../../src/state/state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { openRecordCache, type RecordCache } from '../../src/cluster/state/record-cache.js';
+import {
+  type AttachmentRecord,
+  type Deletion,
+  records,
+  type VolumeRecord,
+} from '../../src/cluster/state/records.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { Converger } from '../../src/volumes/converge/converge.js';
 import { VolumeWork } from '../../src/volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';

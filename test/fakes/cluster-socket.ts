@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { expect } from 'vitest';
-import { type ClusterApiDeps, serveClusterApi } from '../../src/cluster-api/server.js';
+import { type ClusterApiDeps, serveClusterApi } from '../../src/cluster/docker-api/server.js';
 import type { Ctx } from '../../src/context.js';
 
 interface Cluster extends Omit<ClusterApiDeps, 'reserveName' | 'scheduling' | 'storedOn'> {

@@ -7,7 +7,7 @@
 import { basename, dirname } from 'node:path';
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
-import type { Copying, Directories, Equality } from '../../src/imports/directories.js';
+import type { Copying, Directories, Equality } from '../../src/services/imports/directories.js';
 
 export interface DirectoryWorld {
   /** Path on the host -> what the directory holds. */

@@ -9,10 +9,14 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { EngineClient, type EngineClientDeps, PATIENCE_MS } from '../../src/cluster-api/engine-client.js';
-import { filtersIn } from '../../src/cluster-api/filters.js';
-import { Lookup, type LookupDeps } from '../../src/cluster-api/lookup.js';
-import { type IsEmpty, Projects } from '../../src/cluster-api/projects.js';
+import {
+  EngineClient,
+  type EngineClientDeps,
+  PATIENCE_MS,
+} from '../../src/cluster/docker-api/engine-client.js';
+import { filtersIn } from '../../src/cluster/docker-api/filters.js';
+import { Lookup, type LookupDeps } from '../../src/cluster/docker-api/lookup.js';
+import { type IsEmpty, Projects } from '../../src/cluster/docker-api/projects.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
@@ -20,7 +24,7 @@ import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json
 import { sleep } from '../../src/lib/sleep.js';
 import { writeTar } from '../../src/lib/tar.js';
 import { createLog } from '../../src/log.js';
-import type { State } from '../../src/state/state.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { createMemoryState } from './memory-state.js';
 
 interface FakeObject {

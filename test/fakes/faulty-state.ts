@@ -1,6 +1,6 @@
 import { AppError, type ErrorCode } from '../../src/errors.js';
 import { createMemoryState } from './memory-state.js';
-import type { Lease, State, Transaction } from '../../src/state/state.js';
+import type { Lease, State, Transaction } from '../../src/cluster/state/state.js';
 
 /** Shared state in memory that records its calls, and whose faults a test turns on and off. */
 export interface FaultyState extends State {

@@ -1,6 +1,6 @@
 /** A healthy host, its healthy member, and their cluster, as the plugin observes them. */
 import type { HostView, MemberView, ObservedCluster } from '../../src/cluster/members/observation.js';
-import type { MemberStatus } from '../../src/state/members.js';
+import type { MemberStatus } from '../../src/cluster/state/members.js';
 
 export const peerUrlOf = (node: string) => `https://${node}:23791`;
 

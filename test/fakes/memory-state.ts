@@ -1,8 +1,8 @@
 import { DatabaseSync } from 'node:sqlite';
 import { AppError } from '../../src/errors.js';
-import { SqliteState } from '../../src/state/local/sqlite-state.js';
-import { Tables } from '../../src/state/local/tables.js';
-import type { State } from '../../src/state/state.js';
+import { SqliteState } from '../../src/cluster/state/local/sqlite-state.js';
+import { Tables } from '../../src/cluster/state/local/tables.js';
+import type { State } from '../../src/cluster/state/state.js';
 
 /**
  * Shared state in memory, for tests. Revisions, comparisons, watches and leases work as in etcd. As with etcd, answers and

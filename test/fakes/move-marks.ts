@@ -1,5 +1,5 @@
 /** The marks of moves in the store in memory. They pass the same contract as the real ones (contract/move-marks-contract.ts). */
-import type { Arrival, MovedReplica, MoveMarks } from '../../src/dataplane/store/move-marks.js';
+import type { Arrival, MovedReplica, MoveMarks } from '../../src/dataplane/pools/move-marks.js';
 import type { Effect, SnapshotWorld } from './snapshots.js';
 
 /** What the marks keep, and what they need of the store. */

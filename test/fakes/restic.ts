@@ -1,8 +1,8 @@
 /** restic and its repositories in memory. Several hosts of a test can share one. It passes contract/restic-contract.ts. */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
-import type { Backup } from '../../src/backups/format.js';
-import { chooseRepository, type Repositories } from '../../src/backups/repositories/repositories.js';
+import type { Backup } from '../../src/services/backups/format.js';
+import { chooseRepository, type Repositories } from '../../src/services/backups/repositories/repositories.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -13,12 +13,12 @@ import {
   type Restic,
   type Restored,
   type RestoreRequest,
-} from '../../src/backups/restic/restic.js';
+} from '../../src/services/backups/restic/restic.js';
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
-import { keys } from '../../src/state/keys.js';
-import { repositoryRecord } from '../../src/state/repository-record.js';
-import type { State } from '../../src/state/state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { repositoryRecord } from '../../src/cluster/state/repository-record.js';
+import type { State } from '../../src/cluster/state/state.js';
 import type { KnownVolumes } from '../../src/volumes/records/known-volumes.js';
 import { eventually } from '../support/eventually.js';
 

@@ -1,10 +1,10 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
-import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/backups/format.js';
-import type { Repository, Restored, RestoreRequest } from '../../src/backups/restic/restic.js';
-import { beginRequestShape, restoreWishShape } from '../../src/backups/restore/restore-requests.js';
-import { Restores } from '../../src/backups/restore/restores.js';
-import { Notifications } from '../../src/backups/watch/notifications.js';
-import { Reports } from '../../src/backups/watch/reports.js';
+import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/services/backups/format.js';
+import type { Repository, Restored, RestoreRequest } from '../../src/services/backups/restic/restic.js';
+import { beginRequestShape, restoreWishShape } from '../../src/services/backups/restore/restore-requests.js';
+import { Restores } from '../../src/services/backups/restore/restores.js';
+import { Notifications } from '../../src/services/backups/watch/notifications.js';
+import { Reports } from '../../src/services/backups/watch/reports.js';
 import type { AdminClient, Engine } from '../../src/cli/clients.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
 import type { CommandContext, Output } from '../../src/cli/command.js';
@@ -12,7 +12,7 @@ import type { Ctx } from '../../src/context.js';
 import type { Job } from '../../src/dataplane/jobs/jobs.js';
 import type { VolumeMetadata } from '../../src/docker/docker-volumes.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import type { BuiltSnapshots } from '../../src/snapshots/build.js';
+import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';

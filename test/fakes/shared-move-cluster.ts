@@ -1,5 +1,5 @@
 /** Two hosts in memory that have a shared pool beside their own ones. */
-import { keys } from '../../src/state/keys.js';
+import { keys } from '../../src/cluster/state/keys.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { World } from './data-plane.js';
 import { MoveCluster } from './move-cluster.js';

@@ -3,8 +3,8 @@
  * only the core keeps them apart.
  */
 import type { Access } from '../../src/dataplane/access/access.js';
-import { addSharedPools, type PoolAdapters } from '../../src/dataplane/shared-pools.js';
-import type { Store } from '../../src/dataplane/store/store.js';
+import { addSharedPools, type PoolAdapters } from '../../src/dataplane/pools/shared-pools.js';
+import type { Store } from '../../src/dataplane/pools/store.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeDataPlane, type FakeDataPlane, fakeDevice, type World } from './data-plane.js';
 import type { Effect } from './snapshots.js';

@@ -5,13 +5,17 @@ import type { Ctx } from '../../src/context.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { AppError } from '../../src/errors.js';
 import { unlessAborted } from '../../src/lib/sleep.js';
-import type { Link, RequestRoute } from '../../src/link/link.js';
-import { decodeValue, encodeValue } from '../../src/link/protocol.js';
-import { Routes } from '../../src/link/routes.js';
+import type { Link, RequestRoute } from '../../src/cluster/link/link.js';
+import { decodeValue, encodeValue } from '../../src/cluster/link/protocol.js';
+import { Routes } from '../../src/cluster/link/routes.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import { type BuiltSnapshots, buildSnapshots, type SnapshotParts } from '../../src/snapshots/build.js';
-import { keys } from '../../src/state/keys.js';
-import { records } from '../../src/state/records.js';
+import {
+  type BuiltSnapshots,
+  buildSnapshots,
+  type SnapshotParts,
+} from '../../src/services/snapshots/build.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { records } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { stub } from '../support/stub.js';
 import { createMemoryState } from './memory-state.js';

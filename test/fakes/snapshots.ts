@@ -8,8 +8,8 @@ import {
   type SnapshotLabel,
   type Snapshots,
   takenName,
-} from '../../src/dataplane/store/snapshots.js';
-import type { Store } from '../../src/dataplane/store/store.js';
+} from '../../src/dataplane/pools/snapshots.js';
+import type { Store } from '../../src/dataplane/pools/store.js';
 import { AppError } from '../../src/errors.js';
 
 /** What the snapshots keep, and what they need of the store. Tests change it to cause faults. */

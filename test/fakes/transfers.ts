@@ -2,8 +2,8 @@
 import { Duplex, PassThrough, Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import type { Ctx } from '../../src/context.js';
-import { missingSnapshot } from '../../src/dataplane/store/snapshots.js';
-import type { Store } from '../../src/dataplane/store/store.js';
+import { missingSnapshot } from '../../src/dataplane/pools/snapshots.js';
+import type { Store } from '../../src/dataplane/pools/store.js';
 import {
   incompleteTransfer,
   occupiedPool,
@@ -11,7 +11,7 @@ import {
   type Part,
   type Pass,
   type Transfers,
-} from '../../src/dataplane/store/transfers.js';
+} from '../../src/dataplane/pools/transfers.js';
 import { AppError } from '../../src/errors.js';
 import {
   type Effect,

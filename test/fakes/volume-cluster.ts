@@ -1,8 +1,8 @@
 /** Three hosts of the volume service in memory, with one shared state. They follow the records, and can resize. */
 import { onTestFinished } from 'vitest';
 import { resizeKind } from '../../src/operations/resize.js';
-import { keys } from '../../src/state/keys.js';
-import { records, type VolumeRecord } from '../../src/state/records.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { records, type VolumeRecord } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { createMemoryState } from './memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from './volume-host.js';

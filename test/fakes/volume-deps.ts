@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
-import { builtInScheduler } from '../../src/scheduler/built-in.js';
+import { builtInScheduler } from '../../src/cluster/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { Trash } from '../../src/volumes/trash/trash.js';

@@ -1,8 +1,8 @@
 /** A volume with the default options: spread it, and change what the test is about. */
-import type { VolumeRecord, ReplicaRecord } from '../../src/state/records.js';
-import { parseOptions } from '../../src/volume-options/options.js';
+import type { VolumeRecord, ReplicaRecord } from '../../src/cluster/state/records.js';
+import { parseOptions } from '../../src/config/volume-options/options.js';
 import { withActiveReplica } from '../../src/volumes/records/volume.js';
-import { newVolumeRecord } from '../../src/volumes/service/creation.js';
+import { newVolumeRecord } from '../../src/volumes/requests/creation.js';
 
 export const defaultOptions = parseOptions({}, { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' });
 

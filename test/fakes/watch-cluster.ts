@@ -1,16 +1,16 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
-import { type Backup, VOLUME_FILE } from '../../src/backups/format.js';
-import { type BackupWatch, buildBackupWatch } from '../../src/backups/watch/build.js';
-import { Notifications } from '../../src/backups/watch/notifications.js';
-import type { VerificationRequest } from '../../src/backups/watch/verification.js';
+import { type Backup, VOLUME_FILE } from '../../src/services/backups/format.js';
+import { type BackupWatch, buildBackupWatch } from '../../src/services/backups/watch/build.js';
+import { Notifications } from '../../src/services/backups/watch/notifications.js';
+import type { VerificationRequest } from '../../src/services/backups/watch/verification.js';
 import { backupFindings } from '../../src/cli/status/backup-findings.js';
 import type { Documents } from '../../src/cli/status/finding.js';
 import type { Ctx } from '../../src/context.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import type { BuiltSnapshots } from '../../src/snapshots/build.js';
-import { keys } from '../../src/state/keys.js';
-import { type OperationRecord, records } from '../../src/state/records.js';
-import { updateVolume } from '../../src/volumes/service/update.js';
+import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { type OperationRecord, records } from '../../src/cluster/state/records.js';
+import { updateVolume } from '../../src/volumes/requests/update.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';

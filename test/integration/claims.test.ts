@@ -3,9 +3,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { createLog } from '../../src/log.js';
 import type { RegistryBackend } from '../../src/registrator/backends/backend.js';
 import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import { keys } from '../../src/state/keys.js';
-import type { State } from '../../src/state/state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { createLogLines } from '../support/log-lines.js';
 

@@ -10,7 +10,7 @@ import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { runProgram } from '../../src/cli/run.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import type { VolumeView } from '../../src/volumes/service/volume-service.js';
+import type { VolumeView } from '../../src/volumes/requests/volume-service.js';
 import { eventually } from '../support/eventually.js';
 
 let folder: string;

@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from 'vitest';
 import { EventStream } from '../../src/docker/event-stream.js';
 import { Journal } from '../../src/registrator/journal.js';
-import type { EventRecord } from '../../src/state/records.js';
+import type { EventRecord } from '../../src/cluster/state/records.js';
 import { containerEvent, startFakeEngine } from '../fakes/engine-server.js';
 import { createFaultyState } from '../fakes/faulty-state.js';
 import { waitFor } from '../support/exec.js';

@@ -7,11 +7,11 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import { createRouter } from '../../src/volume-driver/router.js';
-import { createVolumeDriver, type VolumeDriver } from '../../src/volume-driver/server.js';
-import { parseOptions } from '../../src/volume-options/options.js';
+import { createRouter } from '../../src/volumes/driver/router.js';
+import { createVolumeDriver, type VolumeDriver } from '../../src/volumes/driver/server.js';
+import { parseOptions } from '../../src/config/volume-options/options.js';
 import { parseVolumeName } from '../../src/volumes/records/volume.js';
-import type { VolumeService, VolumeView } from '../../src/volumes/service/volume-service.js';
+import type { VolumeService, VolumeView } from '../../src/volumes/requests/volume-service.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
 /** The names of the created volumes. */

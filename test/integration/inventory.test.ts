@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { createEngine } from '../../src/docker/engine.js';
 import { EventStream } from '../../src/docker/event-stream.js';
-import { createInventory } from '../../src/inventory/inventory.js';
-import { InventoryReporter } from '../../src/inventory/reporter.js';
+import { createInventory } from '../../src/cluster/inventory/inventory.js';
+import { InventoryReporter } from '../../src/cluster/inventory/reporter.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import { keys } from '../../src/state/keys.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import { keys } from '../../src/cluster/state/keys.js';
 import { containerEvent, packedImage, startFakeEngine } from '../fakes/engine-server.js';
 import { startEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';

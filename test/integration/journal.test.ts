@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { EventStream } from '../../src/docker/event-stream.js';
 import { Journal } from '../../src/registrator/journal.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import { keys } from '../../src/state/keys.js';
-import { records } from '../../src/state/records.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { records } from '../../src/cluster/state/records.js';
 import { containerEvent, startFakeEngine, type FakeEngine } from '../fakes/engine-server.js';
 import { startEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';

@@ -16,7 +16,7 @@ it('"policy test" writes a long result completely to a pipe', async () => {
   const words = ['policy', 'test', policy, '--input', input, '--format', 'json'];
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    ['--import', 'tsx', 'src/standalone/main.ts', ...words],
+    ['--import', 'tsx', 'src/registrator/standalone/main.ts', ...words],
     { maxBuffer: 2 ** 24 },
   );
   expect(stdout.length).toBeGreaterThan(500_000);

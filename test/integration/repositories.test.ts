@@ -6,22 +6,25 @@ import { Readable } from 'node:stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { redactText } from '../../src/admin/redact.js';
 import { type AdminDeps, createRouter } from '../../src/admin/router.js';
-import type { BackupIdentity } from '../../src/backups/format.js';
-import { createCatalog } from '../../src/backups/repositories/catalog.js';
-import { createRepositories, type Repositories } from '../../src/backups/repositories/repositories.js';
-import { RepositoryService } from '../../src/backups/repositories/repository-service.js';
-import { AllowedRepositories } from '../../src/backups/restic/allowed-repositories.js';
-import { RepositoryError } from '../../src/backups/restic/restic.js';
-import type { RepositorySetup } from '../../src/backups/restic/setup.js';
+import type { BackupIdentity } from '../../src/services/backups/format.js';
+import { createCatalog } from '../../src/services/backups/repositories/catalog.js';
+import {
+  createRepositories,
+  type Repositories,
+} from '../../src/services/backups/repositories/repositories.js';
+import { RepositoryService } from '../../src/services/backups/repositories/repository-service.js';
+import { AllowedRepositories } from '../../src/services/backups/restic/allowed-repositories.js';
+import { RepositoryError } from '../../src/services/backups/restic/restic.js';
+import type { RepositorySetup } from '../../src/services/backups/restic/setup.js';
 import { runProgram } from '../../src/cli/run.js';
 import type { Ctx } from '../../src/context.js';
 import { createUnixServer } from '../../src/lib/unix-server.js';
-import type { Link } from '../../src/link/link.js';
+import type { Link } from '../../src/cluster/link/link.js';
 import { createLog } from '../../src/log.js';
-import { keys } from '../../src/state/keys.js';
-import type { BackupDefaultRecord, VolumeRecord } from '../../src/state/records.js';
-import { repositoryRecord } from '../../src/state/repository-record.js';
-import type { State } from '../../src/state/state.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import type { BackupDefaultRecord, VolumeRecord } from '../../src/cluster/state/records.js';
+import { repositoryRecord } from '../../src/cluster/state/repository-record.js';
+import type { State } from '../../src/cluster/state/state.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../fakes/restic.js';
 import { stub } from '../support/stub.js';

@@ -8,7 +8,7 @@ import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import type { RoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { createLog } from '../../src/log.js';
-import { connectState } from '../../src/startup/shared-state.js';
+import { connectState } from '../../src/app/startup/shared-state.js';
 import { filesIn, startEtcd } from '../support/etcd.js';
 
 let hostRoot: string;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { type FakeEngine, startFakeEngine, uniqueNano } from '../fakes/engine-server.js';
 import { startConsul, whyNoConsul } from '../support/consul.js';
 import { startFakeContainers } from '../bench/fake-containers.js';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { SyslogSender } from '../../src/background/syslog.js';
+import { SyslogSender } from '../../src/app/background/syslog.js';
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
 import { imitation, ownContainer } from '../fakes/own-container.js';

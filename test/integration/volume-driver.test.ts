@@ -8,9 +8,9 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { AppError, type ErrorCode } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import { createRouter } from '../../src/volume-driver/router.js';
-import { createVolumeDriver, type VolumeDriver } from '../../src/volume-driver/server.js';
-import type { VolumeService, VolumeView } from '../../src/volumes/service/volume-service.js';
+import { createRouter } from '../../src/volumes/driver/router.js';
+import { createVolumeDriver, type VolumeDriver } from '../../src/volumes/driver/server.js';
+import type { VolumeService, VolumeView } from '../../src/volumes/requests/volume-service.js';
 
 interface Reply {
   readonly status: number;

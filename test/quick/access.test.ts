@@ -9,11 +9,11 @@ import { createDirectAccess } from '../../src/dataplane/access/direct-access.js'
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createIscsiAccess } from '../../src/dataplane/access/iscsi-access.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
-import { rejectReplaced } from '../../src/dataplane/store/file/identity.js';
-import { backingDirectory } from '../../src/dataplane/store/file/layout.js';
-import { createTargets } from '../../src/dataplane/targets/container-targets.js';
+import { rejectReplaced } from '../../src/dataplane/pools/file/identity.js';
+import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';
+import { createTargets } from '../../src/dataplane/vsm/container-targets.js';
 import { createEngine } from '../../src/docker/engine.js';
 import { readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';

@@ -9,7 +9,7 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { serveClusterApi } from '../../src/cluster-api/server.js';
+import { serveClusterApi } from '../../src/cluster/docker-api/server.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import { createLog } from '../../src/log.js';
 import { createMemoryState } from '../fakes/memory-state.js';

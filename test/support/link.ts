@@ -2,8 +2,8 @@
 import type { Certificates } from '../../src/cluster/certificates/certificates.js';
 import { AuthorityTrust } from '../../src/cluster/trust/authority-trust.js';
 import type { Ctx } from '../../src/context.js';
-import { HostLink, type HostLinkOptions } from '../../src/link/host-link.js';
-import type { PeerRecord } from '../../src/state/records.js';
+import { HostLink, type HostLinkOptions } from '../../src/cluster/link/host-link.js';
+import type { PeerRecord } from '../../src/cluster/state/records.js';
 
 export interface AuthorityLinkOptions extends Pick<HostLinkOptions, 'checkMs'> {
   readonly node: string;

@@ -7,7 +7,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { createManagerLock } from '../../src/cluster/members/manager-lock.js';
-import type { Comparison, Operation } from '../../src/state/state.js';
+import type { Comparison, Operation } from '../../src/cluster/state/state.js';
 import { connectToOwn } from './own-client.js';
 import { say } from './say.js';
 

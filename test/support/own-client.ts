@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import type { Ctx } from '../../src/context.js';
 import { attempt } from '../../src/lib/attempt.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import type { State } from '../../src/state/state.js';
+import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
+import type { State } from '../../src/cluster/state/state.js';
 
 /** Like the plugin, the client uses new certificates as soon as they are written. It does not keep the process alive. */
 export function connectToOwn(

@@ -110,7 +110,7 @@ async function makeLater(app: string, scratch: string): Promise<void> {
     "['later', 'initiator'], ['drain',",
   );
   replaceIn(
-    join(app, 'dist/dataplane/targets/target-container.js'),
+    join(app, 'dist/dataplane/vsm/target-container.js'),
     "['drain',",
     "['later', 'target'], ['drain',",
   );

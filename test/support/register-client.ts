@@ -8,7 +8,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { AppError, hasCode } from '../../src/errors.js';
-import type { Comparison } from '../../src/state/state.js';
+import type { Comparison } from '../../src/cluster/state/state.js';
 import { createRandom } from './random.js';
 import { connectToOwn } from './own-client.js';
 import type { CallStart, CallEnd } from './register.js';

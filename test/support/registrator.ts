@@ -12,7 +12,7 @@ import type { TestEtcd } from './etcd.js';
 import { exec, type ExecOptions, type Result, waitFor } from './exec.js';
 import { freePort } from './free-ports.js';
 
-const program = resolve(import.meta.dirname, '../../src/standalone/main.ts');
+const program = resolve(import.meta.dirname, '../../src/registrator/standalone/main.ts');
 const node = ['--import', 'tsx', program];
 /** Runs Node so that the process dies with the test run, even if that is killed. The memory limits are those of the image. */
 const nodeCommand = [

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Ctx } from '../../src/context.js';
-import type { Ceph, CephPool } from '../../src/dataplane/ceph/ceph.js';
+import type { Ceph, CephPool } from '../../src/dataplane/pools/ceph/client/ceph.js';
 import { buildCephClient, runInTree, startLocalCeph } from './ceph-client.js';
 import { execOk, waitFor } from './exec.js';
 import { labPlace } from './lab.js';

@@ -4,7 +4,7 @@
  */
 import { armFailPoints } from '../../src/lib/fail-points.js';
 import { createLog } from '../../src/log.js';
-import { openLocalState } from '../../src/state/local/local-state.js';
+import { openLocalState } from '../../src/cluster/state/local/local-state.js';
 import { say } from './say.js';
 
 const [, , directory = '', points] = process.argv;

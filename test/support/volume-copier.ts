@@ -2,8 +2,8 @@
  * Copies the record of a volume many times, as if another host stored the copies. It runs on a lab host, whose etcd may listen only on
  * the loopback address (many-volumes.ts). Arguments: the name of the volume, the node ID for the copies, and their number.
  */
-import { keys } from '../../src/state/keys.js';
-import { records } from '../../src/state/records.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { records } from '../../src/cluster/state/records.js';
 import { connectToOwn } from './own-client.js';
 
 const [model = '', node = '', count] = process.argv.slice(2);

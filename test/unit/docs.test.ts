@@ -20,8 +20,8 @@ import { loadbalancer } from '../../src/registrator/policies/built-in/loadbalanc
 import { services } from '../../src/registrator/policies/built-in/services.js';
 import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
-import { settings as registratorSettings } from '../../src/standalone/setting-table.js';
-import { optionTable } from '../../src/volume-options/options.js';
+import { settings as registratorSettings } from '../../src/registrator/standalone/setting-table.js';
+import { optionTable } from '../../src/config/volume-options/options.js';
 import { stub } from '../support/stub.js';
 
 const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()];
@@ -186,7 +186,7 @@ describe('the documentation', () => {
   });
 
   it('lists each kind of key and each path of a host among the stored formats', () => {
-    const keys = textOf('src/state/keys.ts').match(/(?<=\{root\}\/)[\w-]+/g) ?? [];
+    const keys = textOf('src/cluster/state/keys.ts').match(/(?<=\{root\}\/)[\w-]+/g) ?? [];
     const paths = JSON.stringify(createHostPaths('/', '/')).match(/(?<=\/var\/lib\/openebs\/)[\w.-]+/g) ?? [];
     expect(Math.min(keys.length, paths.length)).toBeGreaterThan(20);
     const page = textOf('docs/formats.md');

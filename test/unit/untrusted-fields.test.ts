@@ -6,21 +6,21 @@
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
-import { manualBackupKind, scheduledBackupKind } from '../../src/backups/making/kinds.js';
-import { restoreKind } from '../../src/backups/restore/restore-kinds.js';
-import { Verifications } from '../../src/backups/watch/verification.js';
+import { manualBackupKind, scheduledBackupKind } from '../../src/services/backups/making/kinds.js';
+import { restoreKind } from '../../src/services/backups/restore/restore-kinds.js';
+import { Verifications } from '../../src/services/backups/watch/verification.js';
 import { asList, asObject } from '../../src/lib/json.js';
-import { createDrains } from '../../src/moves/drain.js';
-import { moveKind } from '../../src/moves/move.js';
+import { createDrains } from '../../src/services/moves/drain.js';
+import { moveKind } from '../../src/services/moves/move.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import { resizeKind } from '../../src/operations/resize.js';
-import { cloneKind } from '../../src/snapshots/clone.js';
-import { rollbackKind } from '../../src/snapshots/rollback.js';
-import { snapshotKind } from '../../src/snapshots/snapshot-kind.js';
-import { cephPoolRecord } from '../../src/state/ceph-pool-record.js';
-import { failoverRecord, projectEviction } from '../../src/state/failover-record.js';
-import { records } from '../../src/state/records.js';
-import { repositoryRecord } from '../../src/state/repository-record.js';
+import { cloneKind } from '../../src/services/snapshots/clone.js';
+import { rollbackKind } from '../../src/services/snapshots/rollback.js';
+import { snapshotKind } from '../../src/services/snapshots/snapshot-kind.js';
+import { cephPoolRecord } from '../../src/cluster/state/ceph-pool-record.js';
+import { failoverRecord, projectEviction } from '../../src/cluster/state/failover-record.js';
+import { records } from '../../src/cluster/state/records.js';
+import { repositoryRecord } from '../../src/cluster/state/repository-record.js';
 import { stub } from '../support/stub.js';
 
 /** By record or kind of operation: the text fields that are only shown, compared, or used as keys of other records. */
@@ -82,15 +82,15 @@ const codecs = {
 
 /** The kinds that any host may ask for, by their file. */
 const kinds: Readonly<Record<string, readonly OperationKind[]>> = {
-  'src/backups/making/kinds.ts': [manualBackupKind(stub({})), scheduledBackupKind(stub({}))],
-  'src/backups/watch/verification.ts': [new Verifications(stub({})).kind],
-  'src/moves/drain.ts': [createDrains(stub({})).kind],
-  'src/moves/move.ts': [moveKind(stub({}))],
+  'src/services/backups/making/kinds.ts': [manualBackupKind(stub({})), scheduledBackupKind(stub({}))],
+  'src/services/backups/watch/verification.ts': [new Verifications(stub({})).kind],
+  'src/services/moves/drain.ts': [createDrains(stub({})).kind],
+  'src/services/moves/move.ts': [moveKind(stub({}))],
   'src/operations/resize.ts': [resizeKind(stub({}))],
-  'src/snapshots/clone.ts': [cloneKind(stub({}))],
-  'src/snapshots/filling/filling-kind.ts': [restoreKind(stub({}))],
-  'src/snapshots/rollback.ts': [rollbackKind(stub({}))],
-  'src/snapshots/snapshot-kind.ts': [snapshotKind(stub({}))],
+  'src/services/snapshots/clone.ts': [cloneKind(stub({}))],
+  'src/services/snapshots/filling/filling-kind.ts': [restoreKind(stub({}))],
+  'src/services/snapshots/rollback.ts': [rollbackKind(stub({}))],
+  'src/services/snapshots/snapshot-kind.ts': [snapshotKind(stub({}))],
 };
 
 const sources = globSync('src/**/*.ts').map((file) => ({ file, text: readFileSync(file, 'utf8') }));

@@ -1,7 +1,7 @@
 /** Messages about making backups. */
-import type { OptionTexts } from '../../backups/defaults.js';
-import type { BackupResult, NewBackup } from '../../backups/making/backup-service.js';
-import type { SnapshotCost } from '../../dataplane/store/snapshots.js';
+import type { OptionTexts } from '../../services/backups/defaults.js';
+import type { BackupResult, NewBackup } from '../../services/backups/making/backup-service.js';
+import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 
 /** POST /v1/backup-runs, which answers with `BegunMessage`, and POST /v1/backup-runs/cost. */
 export type NewBackupRequest = NewBackup;

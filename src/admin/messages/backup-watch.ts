@@ -1,8 +1,8 @@
 /** Messages about the verification of backups, and about notifications. */
-import type { NotificationView } from '../../backups/watch/notifications.js';
+import type { NotificationView } from '../../services/backups/watch/notifications.js';
 
 /** POST /v1/verifications. Answer: BegunMessage. */
-export type { VerificationRequest } from '../../backups/watch/verification.js';
+export type { VerificationRequest } from '../../services/backups/watch/verification.js';
 
 /** GET /v1/notifications */
 export interface NotificationsMessage {
@@ -10,4 +10,4 @@ export interface NotificationsMessage {
 }
 
 /** The answer to POST /v1/repositories/repair. */
-export type { RepairResult as RepairMessage } from '../../backups/repositories/integrity.js';
+export type { RepairResult as RepairMessage } from '../../services/backups/repositories/integrity.js';

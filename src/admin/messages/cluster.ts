@@ -3,7 +3,7 @@ import type { StateBackupFile } from '../../cluster/state-backup/state-backups.j
 import type { FormationView } from '../../cluster/members/formation-view.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
-import type { VoterCount } from '../../state/cluster-records.js';
+import type { VoterCount } from '../../cluster/state/cluster-records.js';
 
 /** One member of the plugin's own etcd. */
 export type { MemberReport as MemberMessage } from '../../cluster/members/formation-view.js';

@@ -1,5 +1,5 @@
 /** Messages about past Docker events. */
-import type { EventRecord } from '../../state/records.js';
+import type { EventRecord } from '../../cluster/state/records.js';
 
 /** GET /v1/events */
 export interface EventsMessage {

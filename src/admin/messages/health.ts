@@ -2,8 +2,8 @@
 import type { OlderRole } from '../../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../../docker/event-stream.js';
 import type { ImageState } from '../../docker/own-image.js';
-import type { ContainerProblem } from '../../state/records.js';
-import type { CacheStart } from '../../state/record-cache.js';
+import type { ContainerProblem } from '../../cluster/state/records.js';
+import type { CacheStart } from '../../cluster/state/record-cache.js';
 import type { Repair } from '../../volumes/upkeep/repair-log.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
 import type { RegistryMessage } from './registry.js';

@@ -7,4 +7,4 @@ export type {
   BegunProjectImport,
   ProjectImportRequest,
   VolumeImportRequest,
-} from '../../imports/imports.js';
+} from '../../services/imports/imports.js';

@@ -1,11 +1,11 @@
 /** Messages about the nodes of the cluster. */
-import type { ContainerProblem, NodeRecord } from '../../state/records.js';
+import type { ContainerProblem, NodeRecord } from '../../cluster/state/records.js';
 
 /** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
 export type { NodeChange as NodeSettingsRequest } from '../../cluster/requests/nodes.js';
 
 /** POST /v1/drains. Answer: BegunMessage. */
-export type { DrainRequest } from '../../moves/drain.js';
+export type { DrainRequest } from '../../services/moves/drain.js';
 
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {

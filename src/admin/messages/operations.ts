@@ -1,5 +1,5 @@
 /** Messages about operations. */
-import type { OperationRecord } from '../../state/records.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
 
 type Shown =
   | 'id'

@@ -1,5 +1,5 @@
 /** Messages about where volumes are stored. */
-import type { RankedHost } from '../../volumes/placement.js';
+import type { RankedHost } from '../../cluster/scheduler/scheduler.js';
 
 /** POST /v1/schedule. Shows where a volume would be stored, without creating it. */
 export interface ScheduleRequest {

@@ -1,9 +1,9 @@
 /** Messages about the snapshots of Compose projects. */
-import type { FailoverView } from '../../failover/view.js';
-import type { ListedProject, ProjectProblem } from '../../projects/project-requests.js';
+import type { FailoverView } from '../../services/failover/view.js';
+import type { ListedProject, ProjectProblem } from '../../services/projects/project-requests.js';
 
 export type { FailoverView };
-export type { Configuration, SavedFile, Service } from '../../projects/manifest.js';
+export type { Configuration, SavedFile, Service } from '../../services/projects/manifest.js';
 export type {
   BegunMove,
   BegunRollback,
@@ -18,7 +18,7 @@ export type {
   ProjectSnapshotView,
   ProjectView,
   ProjectUpdateRequest,
-} from '../../projects/project-requests.js';
+} from '../../services/projects/project-requests.js';
 
 /** GET /v1/projects */
 export interface ProjectsMessage {

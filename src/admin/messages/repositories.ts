@@ -1,6 +1,6 @@
 /** Messages about repositories and the backups in them. */
-import type { Backup } from '../../backups/format.js';
-import type { RepositoryView } from '../../backups/repositories/repository-service.js';
+import type { Backup } from '../../services/backups/format.js';
+import type { RepositoryView } from '../../services/backups/repositories/repository-service.js';
 
 /** A repository, without its secrets. */
 export type RepositoryMessage = RepositoryView;

@@ -7,4 +7,4 @@ export type {
   RestoredProject,
   RestorePlan,
   RestoreWish,
-} from '../../backups/restore/restore-requests.js';
+} from '../../services/backups/restore/restore-requests.js';

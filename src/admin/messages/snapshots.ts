@@ -1,5 +1,5 @@
 /** Messages about snapshots. */
-import type { Snapshot, SnapshotCost } from '../../dataplane/store/snapshots.js';
+import type { Snapshot, SnapshotCost } from '../../dataplane/pools/snapshots.js';
 
 /** A snapshot, with the name of its volume. */
 export interface SnapshotMessage extends Snapshot {

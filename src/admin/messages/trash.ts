@@ -1,5 +1,5 @@
 /** Messages about deleted volumes. */
-import type { EarlyDeletion } from '../../state/records.js';
+import type { EarlyDeletion } from '../../cluster/state/records.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
 import type { RestoredVolume } from '../../volumes/trash/trash-service.js';
 

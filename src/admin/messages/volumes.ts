@@ -1,6 +1,6 @@
 /** Messages about volumes. */
-import type { MoveRequest } from '../../moves/moves.js';
-import type { VolumeView } from '../../volumes/service/volume-service.js';
+import type { MoveRequest } from '../../services/moves/moves.js';
+import type { VolumeView } from '../../volumes/requests/volume-service.js';
 
 /** GET /v1/volumes */
 export interface VolumesMessage {

@@ -1,5 +1,5 @@
 /** Messages about what runs on the hosts. */
-import type { ListedInventory } from '../../inventory/inventory.js';
+import type { ListedInventory } from '../../cluster/inventory/inventory.js';
 import type { IoSample } from '../../volumes/space/io-query.js';
 
 /** GET /v1/inventory has the containers and local volumes of each host. */

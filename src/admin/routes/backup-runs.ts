@@ -1,8 +1,12 @@
 /** The routes that make backups, and change the default of their options. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from '../../backups/defaults.js';
-import type { BackupService } from '../../backups/making/backup-service.js';
+import {
+  changeBackupDefault,
+  type DefaultsDeps,
+  readBackupDefault,
+} from '../../services/backups/defaults.js';
+import type { BackupService } from '../../services/backups/making/backup-service.js';
 import type { Ctx } from '../../context.js';
 import { get, post } from '../endpoints.js';
 import type {

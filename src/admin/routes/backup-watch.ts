@@ -1,9 +1,9 @@
 /** The routes that verify backups, and that set the URLs which are called after each one. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import type { Integrity } from '../../backups/repositories/integrity.js';
-import type { Notifications } from '../../backups/watch/notifications.js';
-import type { Verifications } from '../../backups/watch/verification.js';
+import type { Integrity } from '../../services/backups/repositories/integrity.js';
+import type { Notifications } from '../../services/backups/watch/notifications.js';
+import type { Verifications } from '../../services/backups/watch/verification.js';
 import type { Ctx } from '../../context.js';
 import { notificationKinds } from '../../lib/notification-kinds.js';
 import { get, post } from '../endpoints.js';

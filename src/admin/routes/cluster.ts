@@ -2,7 +2,7 @@
 import type { Express } from 'express';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { type VoterCount, voterCounts } from '../../state/cluster-records.js';
+import { type VoterCount, voterCounts } from '../../cluster/state/cluster-records.js';
 import { get, parametersOf, post } from '../endpoints.js';
 import type {
   AuthorityMessage,

@@ -2,7 +2,7 @@
 import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { Imports } from '../../imports/imports.js';
+import type { Imports } from '../../services/imports/imports.js';
 import { post } from '../endpoints.js';
 
 /** What the routes for imports need. */

@@ -2,8 +2,8 @@
 import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { Drains } from '../../moves/drain.js';
-import type { Moves } from '../../moves/moves.js';
+import type { Drains } from '../../services/moves/drain.js';
+import type { Moves } from '../../services/moves/moves.js';
 import { post } from '../endpoints.js';
 import type { BegunMessage, BegunMoveMessage } from '../messages.js';
 

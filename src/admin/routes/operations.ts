@@ -3,7 +3,7 @@ import type { Express } from 'express';
 import type { Ctx } from '../../context.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { Operations } from '../../operations/operations.js';
-import type { OperationRecord } from '../../state/records.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
 import { get } from '../endpoints.js';
 import type { OperationMessage, OperationsMessage } from '../messages.js';
 

@@ -2,8 +2,8 @@
 import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { configurationShape as configuration } from '../../projects/manifest.js';
-import type { ProjectMoveRequests, ProjectRequests } from '../../projects/project-requests.js';
+import { configurationShape as configuration } from '../../services/projects/manifest.js';
+import type { ProjectMoveRequests, ProjectRequests } from '../../services/projects/project-requests.js';
 import { get, post, postFiles } from '../endpoints.js';
 import type { FailoversMessage, ProjectProblemsMessage, ProjectsMessage } from '../messages.js';
 

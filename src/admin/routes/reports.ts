@@ -1,6 +1,6 @@
 /** The routes that report on this host and the cluster. They change nothing. */
 import type { Express } from 'express';
-import type { Entry } from '../../state/state.js';
+import type { Entry } from '../../cluster/state/state.js';
 import { get, parametersOf } from '../endpoints.js';
 import { type EventsQuery, eventsQueryOf } from '../events-query.js';
 import type {

@@ -1,12 +1,12 @@
 /** The routes that manage repositories, and list the backups in them. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import type { Catalog } from '../../backups/repositories/catalog.js';
-import { chooseRepository, type Repositories } from '../../backups/repositories/repositories.js';
-import type { RepositoryService } from '../../backups/repositories/repository-service.js';
+import type { Catalog } from '../../services/backups/repositories/catalog.js';
+import { chooseRepository, type Repositories } from '../../services/backups/repositories/repositories.js';
+import type { RepositoryService } from '../../services/backups/repositories/repository-service.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { repositoryAccessShape } from '../../state/repository-record.js';
+import { repositoryAccessShape } from '../../cluster/state/repository-record.js';
 import { get, parametersOf, post } from '../endpoints.js';
 import type {
   AddedRepositoryMessage,

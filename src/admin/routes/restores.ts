@@ -1,12 +1,12 @@
 /** The routes that restore backups. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import { backupShape } from '../../backups/format.js';
+import { backupShape } from '../../services/backups/format.js';
 import {
   beginRequestShape,
   type RestoreRequests,
   restoreWishShape,
-} from '../../backups/restore/restore-requests.js';
+} from '../../services/backups/restore/restore-requests.js';
 import type { Ctx } from '../../context.js';
 import { post } from '../endpoints.js';
 

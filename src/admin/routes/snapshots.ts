@@ -5,8 +5,8 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { parseSnapshotReference } from '../../lib/snapshot-names.js';
 import type { Operations } from '../../operations/operations.js';
-import type { Rollbacks } from '../../snapshots/rollbacks.js';
-import { rejectPartOfProject, type SnapshotService } from '../../snapshots/snapshot-service.js';
+import type { Rollbacks } from '../../services/snapshots/rollbacks.js';
+import { rejectPartOfProject, type SnapshotService } from '../../services/snapshots/snapshot-service.js';
 import { get, parametersOf, post } from '../endpoints.js';
 import type { BegunMessage, SnapshotCostMessage, SnapshotsMessage } from '../messages.js';
 

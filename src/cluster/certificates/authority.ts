@@ -16,8 +16,8 @@ import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
-import { rotationSteps } from '../../state/cluster-records.js';
-import type { RotationRecord } from '../../state/records.js';
+import { rotationSteps } from '../state/cluster-records.js';
+import type { RotationRecord } from '../state/records.js';
 import { issueAuthority, newKeyPem, type Signer } from './issuer.js';
 
 /** The authority that signs on this host. */

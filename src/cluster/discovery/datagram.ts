@@ -17,7 +17,7 @@
  */
 import { createHash } from 'node:crypto';
 import { isPort, readIp } from './discovery.js';
-import type { Address } from '../../link/link.js';
+import type { Address } from '../link/link.js';
 
 /** The length of each query and each reply. */
 export const DATAGRAM_BYTES = 96;

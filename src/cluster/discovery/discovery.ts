@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { Address } from '../../link/link.js';
+import type { Address } from '../link/link.js';
 
 /** Finds hosts through which this one can join a cluster. */
 export interface Discovery {

@@ -9,7 +9,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { findLimits, formatAddress, isPort, type Search } from './discovery.js';
-import type { Address } from '../../link/link.js';
+import type { Address } from '../link/link.js';
 import { NONCE_BYTES, clusterDigest, encode, decode } from './datagram.js';
 
 /**

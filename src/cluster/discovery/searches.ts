@@ -8,7 +8,7 @@ import { AppError } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { createPluginClient } from '../../lib/plugin-client.js';
 import { findLimits, isPort, readAddress, readHost, readIp, type Search } from './discovery.js';
-import type { Address } from '../../link/link.js';
+import type { Address } from '../link/link.js';
 
 /** Timeout of one try. Leaves time for two tries at one name server, and for a second name server. */
 const TRY_MS = 1_000;

@@ -5,9 +5,9 @@ import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { namesOfHosts } from '../../lib/host-names.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { PeerRecord } from '../../state/records.js';
-import type { RecordCache } from '../../state/record-cache.js';
-import type { Link } from '../../link/link.js';
+import type { PeerRecord } from '../state/records.js';
+import type { RecordCache } from '../state/record-cache.js';
+import type { Link } from '../link/link.js';
 import { knownPeers } from '../members/peers.js';
 import { connectEngine, engineRoute, liveEngineRoute, OPEN_MS } from './own-engine.js';
 

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
-import type { LinkRoutes, Route } from '../../link/link.js';
+import type { LinkRoutes, Route } from '../link/link.js';
 
 /** The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more. */
 export const OPEN_MS = 1500;

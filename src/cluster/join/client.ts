@@ -8,8 +8,8 @@ import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { callHttp, type HttpAnswer } from '../../lib/http-call.js';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
-import type { Address } from '../../link/link.js';
-import { withPass } from '../../link/pass.js';
+import type { Address } from '../link/link.js';
+import { withPass } from '../link/pass.js';
 import type { JoinToken } from './token-text.js';
 import {
   BODY_LIMIT_BYTES,

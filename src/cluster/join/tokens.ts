@@ -3,10 +3,10 @@ import { hash, timingSafeEqual } from 'node:crypto';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
-import { keys } from '../../state/keys.js';
-import { type JoinTokenRecord, records } from '../../state/records.js';
-import type { State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+import { keys } from '../state/keys.js';
+import { type JoinTokenRecord, records } from '../state/records.js';
+import type { State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
 import { newTokenId } from './token-text.js';
 
 /** The limits of a new token. */

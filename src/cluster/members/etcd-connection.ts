@@ -1,11 +1,11 @@
 /** Chooses the etcd members to which this host connects, also after a recovery. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { EtcdState } from '../../state/etcd/etcd-state.js';
-import { keys } from '../../state/keys.js';
-import type { MemberList } from '../../state/members.js';
-import { records } from '../../state/records.js';
-import type { State } from '../../state/state.js';
+import type { EtcdState } from '../state/etcd/etcd-state.js';
+import { keys } from '../state/keys.js';
+import type { MemberList } from '../state/members.js';
+import { records } from '../state/records.js';
+import type { State } from '../state/state.js';
 import { type SavedMembership, isLoopbackUrl } from './membership.js';
 
 /** What `EtcdConnection` needs. */

@@ -5,9 +5,9 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { type InterruptiblePause, sleep } from '../../lib/sleep.js';
-import { keys } from '../../state/keys.js';
-import type { EtcdMaintenance, MemberList, Members } from '../../state/members.js';
-import { pauseUntilChange, type State } from '../../state/state.js';
+import { keys } from '../state/keys.js';
+import type { EtcdMaintenance, MemberList, Members } from '../state/members.js';
+import { pauseUntilChange, type State } from '../state/state.js';
 import { DatabaseUpkeep, hasNoSpace, isUpkeepHost } from '../database-upkeep.js';
 import { LocalMember, type LocalMemberDeps } from './local-member.js';
 import { manage, type ManagerDeps } from './manager.js';

@@ -11,11 +11,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { keys } from '../../state/keys.js';
-import type { Member, MemberList, Members } from '../../state/members.js';
-import { type PeerRecord, records } from '../../state/records.js';
-import type { State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+import { keys } from '../state/keys.js';
+import type { Member, MemberList, Members } from '../state/members.js';
+import { type PeerRecord, records } from '../state/records.js';
+import type { State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
 import type { MemberFailure } from './member-failure.js';
 import {
   copiedDataError,

@@ -1,9 +1,9 @@
 /** The lock that decides which host changes the etcd members (manager.ts). */
 import type { Ctx } from '../../context.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
-import { keys } from '../../state/keys.js';
-import { type ManagerRecord, records } from '../../state/records.js';
-import type { Comparison, Lease, Operation, State } from '../../state/state.js';
+import { revokeUnlessHeld } from '../state/leases.js';
+import { keys } from '../state/keys.js';
+import { type ManagerRecord, records } from '../state/records.js';
+import type { Comparison, Lease, Operation, State } from '../state/state.js';
 
 type LockState = Pick<State, 'get' | 'lease' | 'transact'>;
 

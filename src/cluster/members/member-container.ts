@@ -5,7 +5,7 @@ import type { RoleStatus } from '../../dataplane/roles/role-client.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { Members } from '../../state/members.js';
+import type { Members } from '../state/members.js';
 import type { Certificates } from '../certificates/certificates.js';
 import { findCrashLoop, isSameFailure, type MemberFailure, readFreeBytes } from './member-failure.js';
 import {

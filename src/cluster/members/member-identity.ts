@@ -13,7 +13,7 @@ import {
   unlessMissing,
   writeFileAtomic,
 } from '../../lib/files.js';
-import type { Members } from '../../state/members.js';
+import type { Members } from '../state/members.js';
 import { isLoopbackUrl } from './membership.js';
 import { logFilesIn, readDataOwner } from './etcd-log.js';
 

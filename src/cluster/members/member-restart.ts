@@ -6,7 +6,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { EtcdMaintenance, Members } from '../../state/members.js';
+import type { EtcdMaintenance, Members } from '../state/members.js';
 import type { LocalMember } from './local-member.js';
 import type { MemberContainer } from './member-container.js';
 import type { MemberView, Observation, ObservedCluster } from './observation.js';

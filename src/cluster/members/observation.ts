@@ -1,10 +1,10 @@
 /** Collects the state of all members and hosts, and how long it has lasted while this process could observe it. */
 import type { Ctx } from '../../context.js';
-import type { Codec } from '../../state/codec.js';
-import { keys } from '../../state/keys.js';
-import type { EtcdMaintenance, Member, MemberList, Members, MemberStatus } from '../../state/members.js';
-import { records } from '../../state/records.js';
-import { type Entry, readTogether, type State } from '../../state/state.js';
+import type { Codec } from '../state/codec.js';
+import { keys } from '../state/keys.js';
+import type { EtcdMaintenance, Member, MemberList, Members, MemberStatus } from '../state/members.js';
+import { records } from '../state/records.js';
+import { type Entry, readTogether, type State } from '../state/state.js';
 import type { MemberFailure } from './member-failure.js';
 
 /** What `Observation` needs. */

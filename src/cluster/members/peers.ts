@@ -1,8 +1,8 @@
 /** Reads the records that the hosts of a cluster with the plugin's own etcd write about themselves. */
-import type { Address } from '../../link/link.js';
-import { keys } from '../../state/keys.js';
-import type { RecordCache } from '../../state/record-cache.js';
-import { type PeerRecord, records } from '../../state/records.js';
+import type { Address } from '../link/link.js';
+import { keys } from '../state/keys.js';
+import type { RecordCache } from '../state/record-cache.js';
+import { type PeerRecord, records } from '../state/records.js';
 import { linkPortOf } from './membership.js';
 
 /** Lists all hosts of the cluster. It reads the cache, so it works without etcd. */

@@ -1,10 +1,10 @@
 /** The lock that decides which host may restart its etcd member (member-restart.ts). */
 import type { Ctx } from '../../context.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
-import { keys } from '../../state/keys.js';
-import { records } from '../../state/records.js';
-import type { Comparison, Lease, State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+import { revokeUnlessHeld } from '../state/leases.js';
+import { keys } from '../state/keys.js';
+import { records } from '../state/records.js';
+import type { Comparison, Lease, State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
 import { describeRestart } from './plan.js';
 
 /** The lock must last while this host's member restarts, and its etcd client switches to another member. */

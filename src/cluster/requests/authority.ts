@@ -2,10 +2,10 @@
 import { randomUUID, X509Certificate } from 'node:crypto';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { keys } from '../../state/keys.js';
-import type { RotationStep } from '../../state/cluster-records.js';
-import { records, type RotationRecord } from '../../state/records.js';
-import type { State } from '../../state/state.js';
+import { keys } from '../state/keys.js';
+import type { RotationStep } from '../state/cluster-records.js';
+import { records, type RotationRecord } from '../state/records.js';
+import type { State } from '../state/state.js';
 import { fingerprintOf } from '../certificates/authority.js';
 import { issueAuthority, newKeyPem } from '../certificates/issuer.js';
 import type { RequestDeps } from './deps.js';

@@ -1,8 +1,8 @@
 /** What all requests about the cluster need, and what those that change the cluster of this host answer. */
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { State } from '../../state/state.js';
-import type { Address } from '../../link/link.js';
+import type { State } from '../state/state.js';
+import type { Address } from '../link/link.js';
 import type { JoinToken } from '../join/token-text.js';
 import type { Formation } from '../members/formation.js';
 import type { OwnCluster } from '../own-cluster.js';

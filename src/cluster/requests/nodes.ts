@@ -1,11 +1,11 @@
 /** Requests about one node of the cluster: remove it, or change its settings. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { keys } from '../../state/keys.js';
-import { readNames } from '../../state/node-names.js';
-import { type NodeSettingsRecord, records, type VolumeRecord } from '../../state/records.js';
-import type { Operation, State } from '../../state/state.js';
-import { maxOperations, unchanged } from '../../state/transaction.js';
+import { keys } from '../state/keys.js';
+import { readNames } from '../state/node-names.js';
+import { type NodeSettingsRecord, records, type VolumeRecord } from '../state/records.js';
+import type { Operation, State } from '../state/state.js';
+import { maxOperations, unchanged } from '../state/transaction.js';
 
 const JOURNAL_MS = 20_000;
 

@@ -2,10 +2,10 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
-import { keys } from '../../state/keys.js';
-import type { VoterCount } from '../../state/cluster-records.js';
-import { records } from '../../state/records.js';
-import { unchanged } from '../../state/transaction.js';
+import { keys } from '../state/keys.js';
+import type { VoterCount } from '../state/cluster-records.js';
+import { records } from '../state/records.js';
+import { unchanged } from '../state/transaction.js';
 import { readStateBackup, type StateBackupFile } from '../state-backup/state-backups.js';
 import type { TokenOptions } from '../join/tokens.js';
 import { createToken, viewToken, type NewToken, type TokenView } from './tokens.js';

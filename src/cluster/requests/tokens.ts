@@ -2,8 +2,8 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
-import { keys } from '../../state/keys.js';
-import { type JoinTokenRecord, records } from '../../state/records.js';
+import { keys } from '../state/keys.js';
+import { type JoinTokenRecord, records } from '../state/records.js';
 import { fingerprintOf } from '../certificates/authority.js';
 import { linkPortOf } from '../members/membership.js';
 import type { OwnCluster } from '../own-cluster.js';

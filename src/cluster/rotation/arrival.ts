@@ -1,10 +1,10 @@
 /** Makes each rotation of the certificate authority wait for a host that is joining. */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { keys } from '../../state/keys.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
-import { records } from '../../state/records.js';
-import type { Operation, State } from '../../state/state.js';
+import { keys } from '../state/keys.js';
+import { revokeUnlessHeld } from '../state/leases.js';
+import { records } from '../state/records.js';
+import type { Operation, State } from '../state/state.js';
 import { readRotation } from './progress.js';
 
 /** A host that has received the authority normally reports within seconds. A rotation waits for it at most this long. */

@@ -1,17 +1,17 @@
 /** Reads how far each host is in a rotation of the certificate authority, and decides the next step. */
 import type { Ctx } from '../../context.js';
-import type { Codec } from '../../state/codec.js';
+import type { Codec } from '../state/codec.js';
 import { namesOfHosts } from '../../lib/host-names.js';
-import { keys } from '../../state/keys.js';
-import { type RotationStep, rotationSteps } from '../../state/cluster-records.js';
+import { keys } from '../state/keys.js';
+import { type RotationStep, rotationSteps } from '../state/cluster-records.js';
 import {
   records,
   type RotationProgressRecord,
   type RotationRecord,
   type ArrivalRecord,
-} from '../../state/records.js';
-import type { State, Comparison } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+} from '../state/records.js';
+import type { State, Comparison } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
 
 /** The records about rotations, as they were at one moment. */
 export interface RotationState {

@@ -11,10 +11,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../../context.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import { keys } from '../../state/keys.js';
-import type { RotationStep } from '../../state/cluster-records.js';
-import { records, type RotationProgressRecord, type RotationRecord } from '../../state/records.js';
-import { type Operation, pauseUntilChange, type State } from '../../state/state.js';
+import { keys } from '../state/keys.js';
+import type { RotationStep } from '../state/cluster-records.js';
+import { records, type RotationProgressRecord, type RotationRecord } from '../state/records.js';
+import { type Operation, pauseUntilChange, type State } from '../state/state.js';
 import type { RotationProgress } from '../certificates/authority.js';
 import { readable } from '../readable.js';
 import { type RotationState, readRotation, participantsOf, nextStepOf } from './progress.js';

@@ -15,10 +15,10 @@ import { gunzip, gzip } from 'node:zlib';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { EtcdState } from '../../state/etcd/etcd-state.js';
-import { keys } from '../../state/keys.js';
-import { records } from '../../state/records.js';
-import type { Snapshot } from '../../state/state.js';
+import type { EtcdState } from '../state/etcd/etcd-state.js';
+import { keys } from '../state/keys.js';
+import { records } from '../state/records.js';
+import type { Snapshot } from '../state/state.js';
 
 const head = z.object({
   schema: z.literal(1),

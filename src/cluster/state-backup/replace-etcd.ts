@@ -15,10 +15,10 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { newSecret } from '../../lib/secrets.js';
 import type { Log } from '../../log.js';
-import { createEtcdState, type EtcdState } from '../../state/etcd/etcd-state.js';
-import { keys } from '../../state/keys.js';
-import { records } from '../../state/records.js';
-import type { State } from '../../state/state.js';
+import { createEtcdState, type EtcdState } from '../state/etcd/etcd-state.js';
+import { keys } from '../state/keys.js';
+import { records } from '../state/records.js';
+import type { State } from '../state/state.js';
 import { type Certificates, tlsOf } from '../certificates/certificates.js';
 import {
   ensureOwnEtcd,
@@ -163,7 +163,7 @@ export async function loadStateBackup(
   }
   const [, value = ''] = entries.find(([key]) => key === keys.cluster) ?? [];
   const record = { ...records.cluster.decode(keys.cluster, value), incarnation };
-  // Also replaces an old record: a host that has not noticed the recovery may have restored it (state/same-cluster.ts).
+  // Also replaces an old record: a host that has not noticed the recovery may have restored it (cluster/state/same-cluster.ts).
   await state.transact(limited, {
     if: [],
     then: [{ put: keys.cluster, value: records.cluster.encode(record) }],

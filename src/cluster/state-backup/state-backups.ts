@@ -6,7 +6,7 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
-import type { Snapshot } from '../../state/state.js';
+import type { Snapshot } from '../state/state.js';
 import { type StateBackupHead, type StateBackup, encodeStateBackup, decodeStateBackup } from './format.js';
 
 /** A state backup on this host, as `cluster state-backup ls` lists it. */

@@ -1,9 +1,9 @@
 /** Trust in a cluster with the plugin's own etcd: a host is whoever has a certificate for hosts from the cluster's authority. */
 import type { ConnectionOptions, SecureContextOptions, TLSSocket } from 'node:tls';
-import type { LinkHost } from '../../link/link.js';
-import { HOST_PASS, withPass } from '../../link/pass.js';
-import type { Trust } from '../../link/trust.js';
-import type { PeerRecord } from '../../state/records.js';
+import type { LinkHost } from '../link/link.js';
+import { HOST_PASS, withPass } from '../link/pass.js';
+import type { Trust } from '../link/trust.js';
+import type { PeerRecord } from '../state/records.js';
 import { type Certificates, isHost } from '../certificates/certificates.js';
 import { linkAddressOf } from '../members/peers.js';
 

@@ -6,12 +6,12 @@
 import { createPrivateKey, diffieHellman, hash, type KeyObject, X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, SecureContextOptions, TLSSocket } from 'node:tls';
 import { attempt } from '../../lib/attempt.js';
-import type { LinkHost } from '../../link/link.js';
-import { HOST_PASS, withPass } from '../../link/pass.js';
-import type { Trust } from '../../link/trust.js';
-import { keys } from '../../state/keys.js';
-import type { RecordCache } from '../../state/record-cache.js';
-import { type NodeRecord, records } from '../../state/records.js';
+import type { LinkHost } from '../link/link.js';
+import { HOST_PASS, withPass } from '../link/pass.js';
+import type { Trust } from '../link/trust.js';
+import { keys } from '../state/keys.js';
+import type { RecordCache } from '../state/record-cache.js';
+import { type NodeRecord, records } from '../state/records.js';
 import { issueSelfSigned, newKeyPem } from '../certificates/issuer.js';
 
 /** The key of this process, and its certificate. Both are PEM. */

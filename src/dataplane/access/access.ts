@@ -8,8 +8,8 @@ import { open, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { VolumeSpec } from '../../volume-options/options.js';
-import type { Admission } from '../targets/targets.js';
+import type { VolumeSpec } from '../../config/volume-options/options.js';
+import type { Admission } from '../vsm/targets.js';
 import { readAttribute } from '../sysfs.js';
 
 /**

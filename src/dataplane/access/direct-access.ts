@@ -10,11 +10,11 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { reportsErrno } from '../command.js';
 import { CannotOpenError, type Mounter, type OpenDevice } from '../mounts/mounter.js';
-import { releaseFile, holdFile, isBackingFile } from '../store/file/identity.js';
-import { backingFile } from '../store/file/layout.js';
-import { probePool, type Pools } from '../store/file/pool-probe.js';
-import { GUARD_BYTES } from '../store/file/other-devices.js';
-import { findPool } from '../store/file/pools.js';
+import { releaseFile, holdFile, isBackingFile } from '../pools/file/identity.js';
+import { backingFile } from '../pools/file/layout.js';
+import { probePool, type Pools } from '../pools/file/pool-probe.js';
+import { GUARD_BYTES } from '../pools/file/other-devices.js';
+import { findPool } from '../pools/file/pools.js';
 import { readAttribute } from '../sysfs.js';
 import {
   type Access,

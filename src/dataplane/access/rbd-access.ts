@@ -4,12 +4,12 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { type Ceph, type CephPool, cephConfig } from '../ceph/ceph.js';
+import { type Ceph, type CephPool, cephConfig } from '../pools/ceph/client/ceph.js';
 import type { HostPaths } from '../host-paths.js';
 import { askRole } from '../roles/role-client.js';
 import { initiatorName, type RoleContainers } from '../roles/role-container.js';
-import { imageOf } from '../store/rbd/names.js';
-import { LostDataError } from '../store/store.js';
+import { imageOf } from '../pools/ceph/names.js';
+import { LostDataError } from '../pools/store.js';
 import { type Access, type Device, type DeviceSpec, LaterEpochError } from './access.js';
 import { createInitiatorAccess, type InitiatorOptions, type Protocol } from './initiators.js';
 

@@ -13,7 +13,7 @@ import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { type Owner, REMAPPED_IDS } from '../../lib/user-remap.js';
-import type { DirectoryOption, VolumeSpec } from '../../volume-options/options.js';
+import type { DirectoryOption, VolumeSpec } from '../../config/volume-options/options.js';
 
 /** Owner and permissions of `data`. volumes/using/kept-owners.ts decides when they are set again. */
 export type RootOwner = Pick<VolumeSpec, DirectoryOption | 'given'>;

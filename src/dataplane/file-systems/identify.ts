@@ -1,6 +1,6 @@
 /** Recognizes a file system that another program has made. */
 import type { FileSystem } from '../../config/values.js';
-import type { SectorBytes } from '../../volume-options/mkfs-options.js';
+import type { SectorBytes } from '../../config/volume-options/mkfs-options.js';
 
 const EXT = { magic: 1024 + 0x38, logBlockSize: 1024 + 0x18 } as const;
 const XFS_SECTOR_SIZE = 102;

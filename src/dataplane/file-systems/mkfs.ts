@@ -2,8 +2,8 @@
 import { open, stat, statfs, truncate } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { parseMkfsOptions } from '../../volume-options/mkfs-options.js';
-import type { VolumeSpec } from '../../volume-options/options.js';
+import { parseMkfsOptions } from '../../config/volume-options/mkfs-options.js';
+import type { VolumeSpec } from '../../config/volume-options/options.js';
 import { mustSucceed, runCommand, LongCommands, longCommand, reportsErrno } from '../command.js';
 import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
 

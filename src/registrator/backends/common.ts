@@ -1,6 +1,6 @@
 /** What the registry and all backends need: how several values of one key become one, and which keys have a problem. */
 import type { Log } from '../../log.js';
-import type { mergeRules } from '../../state/container-records.js';
+import type { mergeRules } from '../../cluster/state/container-records.js';
 
 /** How the values of several claims become the value of their key. */
 export type MergeRule = (typeof mergeRules)[number];

@@ -11,8 +11,8 @@ import { AppError, hasCode } from '../../errors.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import { sleepToBeat } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
-import { keys } from '../../state/keys.js';
-import { changesOf, type State, type Watch, type WatchEvent } from '../../state/state.js';
+import { keys } from '../../cluster/state/keys.js';
+import { changesOf, type State, type Watch, type WatchEvent } from '../../cluster/state/state.js';
 import { builtIn } from './built-in/built-in.js';
 import {
   type FoundText,

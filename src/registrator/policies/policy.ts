@@ -4,8 +4,8 @@ import { imageIdOf, type Inspected, type ObjectKind } from '../../docker/objects
 import { AppError } from '../../errors.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { splitPair } from '../../lib/text.js';
-import { keys } from '../../state/keys.js';
-import { mergeRules } from '../../state/container-records.js';
+import { keys } from '../../cluster/state/keys.js';
+import { mergeRules } from '../../cluster/state/container-records.js';
 import { CONSUL_SCHEME, serviceIdOf } from '../backends/backend.js';
 import type { MergeRule } from '../backends/common.js';
 

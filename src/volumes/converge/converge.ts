@@ -8,7 +8,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isAt } from '../records/moving.js';
 import { activeReplica, storingNode } from '../records/volume.js';

@@ -1,10 +1,10 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
 import { EventEmitter, on } from 'node:events';
 import { type Ctx, withDeadline } from '../../context.js';
-import { LostDataError } from '../../dataplane/store/store.js';
+import { LostDataError } from '../../dataplane/pools/store.js';
 import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { explainTimeout, isDuplicateNode, rejectIfDuplicateNode } from '../volume-errors.js';
 import { DeadDeviceError } from '../using/dead-devices.js';

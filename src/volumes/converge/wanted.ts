@@ -1,9 +1,9 @@
 /** The requested state of a volume on this host, and what follows from it for the target and the device. */
 import type { AccessKind, DeviceSpec, TargetAddress } from '../../dataplane/access/access.js';
-import type { TargetSpec } from '../../dataplane/targets/targets.js';
+import type { TargetSpec } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
-import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/records.js';
+import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import {
   isControlledBy,

@@ -7,11 +7,11 @@
  */
 import { once } from 'node:events';
 import type { Ctx } from '../../context.js';
-import type { CephPool } from '../../dataplane/ceph/ceph.js';
-import type { CephClient } from '../../dataplane/ceph/client.js';
-import { awaitNewMonitors } from '../../dataplane/ceph/monitors.js';
+import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
+import type { CephClient } from '../../dataplane/pools/ceph/client/client.js';
+import { awaitNewMonitors } from '../../dataplane/pools/ceph/client/monitors.js';
 import { InterruptiblePause, sleep } from '../../lib/sleep.js';
-import { cephPoolShape } from '../../state/ceph-pool-record.js';
+import { cephPoolShape } from '../../cluster/state/ceph-pool-record.js';
 import { activeReplica } from '../records/volume.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 

@@ -1,18 +1,29 @@
 /** Answers the commands `pool ...` for Ceph pools, which belong to the cluster and not to a host. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
-import type { CephPool } from '../../dataplane/ceph/ceph.js';
-import type { CephClient } from '../../dataplane/ceph/client.js';
-import { type CephHealth, cephHealthShape, CHECK_MS, checkHealth } from '../../dataplane/ceph/health.js';
-import { Ownership } from '../../dataplane/ceph/ownership.js';
-import { leastRights, listImages, logIn, readOwner, tryRights } from '../../dataplane/ceph/trial.js';
-import { canWrite, WRITE_TEST_MS } from '../../dataplane/ceph/write-test.js';
+import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
+import type { CephClient } from '../../dataplane/pools/ceph/client/client.js';
+import {
+  type CephHealth,
+  cephHealthShape,
+  CHECK_MS,
+  checkHealth,
+} from '../../dataplane/pools/ceph/client/health.js';
+import { Ownership } from '../../dataplane/pools/ceph/client/ownership.js';
+import {
+  leastRights,
+  listImages,
+  logIn,
+  readOwner,
+  tryRights,
+} from '../../dataplane/pools/ceph/client/trial.js';
+import { canWrite, WRITE_TEST_MS } from '../../dataplane/pools/ceph/client/write-test.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { few, quote } from '../../lib/text.js';
-import type { Link, RequestRoute } from '../../link/link.js';
-import { type CephPoolRecord, cephPoolShape } from '../../state/ceph-pool-record.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { Link, RequestRoute } from '../../cluster/link/link.js';
+import { type CephPoolRecord, cephPoolShape } from '../../cluster/state/ceph-pool-record.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { cephPoolOf } from '../records/ceph-pool-records.js';
 import type { Liveness } from '../records/liveness.js';
 import { activeReplica, isShared } from '../records/volume.js';

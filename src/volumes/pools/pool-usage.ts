@@ -1,7 +1,7 @@
 /** Says why a pool cannot be removed. */
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 
 /**
  * Checks that a pool is empty.

@@ -1,12 +1,12 @@
 /** The writes of a transaction that gives a volume to a host, or takes it away. */
-import { keys } from '../../state/keys.js';
-import type { RecordedChange } from '../../state/record-cache.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { RecordedChange } from '../../cluster/state/record-cache.js';
 import {
   type AttachmentRecord,
   type EvictionRecord,
   records,
   type VolumeRecord,
-} from '../../state/records.js';
+} from '../../cluster/state/records.js';
 import { withAttachment } from './volume.js';
 
 /** Records an attachment, and its epoch in the record of the volume. */

@@ -7,7 +7,12 @@
 import { attempt } from '../../lib/attempt.js';
 import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
-import type { BackupDefaultRecord, BackupSummary, SizeDrop, VolumeRecord } from '../../state/records.js';
+import type {
+  BackupDefaultRecord,
+  BackupSummary,
+  SizeDrop,
+  VolumeRecord,
+} from '../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
 import type { KnownVolumes } from './known-volumes.js';
 

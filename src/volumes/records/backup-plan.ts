@@ -8,7 +8,7 @@ import {
   periods,
   type Schedule,
 } from '../../lib/time-schedule.js';
-import type { BackupDefaultRecord, VolumeRecord } from '../../state/records.js';
+import type { BackupDefaultRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { KnownVolumes } from './known-volumes.js';
 
 /** When and where a volume is backed up. */

@@ -1,13 +1,13 @@
 /** The records of Ceph pools. */
 import type { Ctx } from '../../context.js';
-import type { CephPool } from '../../dataplane/ceph/ceph.js';
+import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
 import { AppError } from '../../errors.js';
-import { type CephPoolRecord, cephPoolRecord } from '../../state/ceph-pool-record.js';
-import { keys } from '../../state/keys.js';
-import type { RecordCache } from '../../state/record-cache.js';
-import { records, type VolumeRecord } from '../../state/records.js';
-import type { Comparison, State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+import { type CephPoolRecord, cephPoolRecord } from '../../cluster/state/ceph-pool-record.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { RecordCache } from '../../cluster/state/record-cache.js';
+import { records, type VolumeRecord } from '../../cluster/state/records.js';
+import type { Comparison, State } from '../../cluster/state/state.js';
+import { unchanged } from '../../cluster/state/transaction.js';
 import { decodeAll } from './known-volumes.js';
 import type { Decision } from './trash-records.js';
 

@@ -5,7 +5,7 @@
  * that stores it), and its `fileSystemBytes` (the host that mounts it). Only a size that the pool refuses is taken back.
  */
 import { formatSize } from '../../lib/size.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { activeReplica, withActiveReplica } from './volume.js';
 
 /** Returns the part of the replica that its file system uses, in bytes. */

@@ -2,9 +2,9 @@
  * Each volume outside of the trash has one key that contains its ID, so that a transaction can check that an ID is not in use: the key
  * of its target, or a marker if its pool is shared.
  */
-import { keys } from '../../state/keys.js';
-import type { RecordedChange } from '../../state/record-cache.js';
-import { records, type TargetRecord, type VolumeRecord } from '../../state/records.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { RecordedChange } from '../../cluster/state/record-cache.js';
+import { records, type TargetRecord, type VolumeRecord } from '../../cluster/state/records.js';
 import { isShared } from './volume.js';
 
 /** Returns the keys that are all absent if no volume has this ID. */

@@ -1,6 +1,6 @@
 /** Reads the volume records from this host's cache, which also works while etcd is unavailable. */
-import { keys } from '../../state/keys.js';
-import type { Codec } from '../../state/codec.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { Codec } from '../../cluster/state/codec.js';
 import {
   records,
   type AttachmentRecord,
@@ -10,12 +10,12 @@ import {
   type ReplicaRecord,
   type TargetRecord,
   type VolumeRecord,
-} from '../../state/records.js';
-import type { RecordCache } from '../../state/record-cache.js';
+} from '../../cluster/state/records.js';
+import type { RecordCache } from '../../cluster/state/record-cache.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
-import type { Entry } from '../../state/state.js';
+import type { Entry } from '../../cluster/state/state.js';
 import { isBookkeeping, replicaOn } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };

@@ -2,9 +2,9 @@
  * Measures how long other nodes have been unavailable. A node is alive while the key `alive/<node>` exists, which etcd deletes
  * when its lease expires. The time since then comes from a monotonic clock, so wrong wall clocks do no harm.
  */
-import { keys } from '../../state/keys.js';
-import { records } from '../../state/records.js';
-import type { Entry, State, Watch, WatchEvent } from '../../state/state.js';
+import { keys } from '../../cluster/state/keys.js';
+import { records } from '../../cluster/state/records.js';
+import type { Entry, State, Watch, WatchEvent } from '../../cluster/state/state.js';
 
 /** Follows the heartbeats of all nodes. */
 export class Liveness {

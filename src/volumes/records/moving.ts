@@ -4,7 +4,7 @@
  * The replicas pass these states: [old ready, new creating] while the data is copied, [new arriving, old deleting] after the switch,
  * [new ready, old deleting] when the new host has accepted the data, and [new ready] at the end.
  */
-import type { ReplicaRecord, VolumeRecord } from '../../state/records.js';
+import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { activeReplica, withActiveReplica } from './volume.js';
 
 /** A pool, and the host that works on it. */

@@ -1,5 +1,5 @@
 /** Decides what the record of a volume says about its removal. Pure functions. */
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isControlledBy, isShared, withController } from './volume.js';
 
 /** How a volume is to be removed. */

@@ -3,17 +3,17 @@
  * transaction. A restore and a purge both compare the record in the trash, so only one of them succeeds.
  */
 import type { Ctx } from '../../context.js';
-import { keys } from '../../state/keys.js';
-import type { RecordCache, RecordedChange } from '../../state/record-cache.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { RecordCache, RecordedChange } from '../../cluster/state/record-cache.js';
 import {
   type Deletion,
   type EarlyDeletion,
   records,
   type TargetRecord,
   type VolumeRecord,
-} from '../../state/records.js';
-import type { Comparison } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+} from '../../cluster/state/records.js';
+import type { Comparison } from '../../cluster/state/state.js';
+import { unchanged } from '../../cluster/state/transaction.js';
 import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { decodeAll } from './known-volumes.js';
 

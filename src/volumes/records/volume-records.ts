@@ -5,16 +5,16 @@
 import type { Ctx } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { keys } from '../../state/keys.js';
-import type { RecordCache } from '../../state/record-cache.js';
-import type { Comparison, State, Entry } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
+import { keys } from '../../cluster/state/keys.js';
+import type { RecordCache } from '../../cluster/state/record-cache.js';
+import type { Comparison, State, Entry } from '../../cluster/state/state.js';
+import { unchanged } from '../../cluster/state/transaction.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
 import { type Decision, TrashRecords } from './trash-records.js';
-import type { Admission } from '../../dataplane/targets/targets.js';
+import type { Admission } from '../../dataplane/vsm/targets.js';
 import {
   records,
   type AttachmentRecord,
@@ -24,7 +24,7 @@ import {
   type TargetRecord,
   type VolumeRecord,
   type Reservation,
-} from '../../state/records.js';
+} from '../../cluster/state/records.js';
 import { isArriving } from './moving.js';
 import { needsMark, type Removal, withMark } from './removal-mark.js';
 import {

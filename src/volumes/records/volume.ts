@@ -1,13 +1,13 @@
 /** Checks the names of volumes, creates their IDs, iSCSI names and attachments, and reads their replicas. */
 import { createHash, randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Replica } from '../../dataplane/store/store.js';
-import type { Admission } from '../../dataplane/targets/targets.js';
+import type { Replica } from '../../dataplane/pools/store.js';
+import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
 import { quote } from '../../lib/text.js';
-import type { AttachmentRecord, VolumeRecord, ReplicaRecord } from '../../state/records.js';
-import type { VolumeSpec } from '../../volume-options/options.js';
+import type { AttachmentRecord, VolumeRecord, ReplicaRecord } from '../../cluster/state/records.js';
+import type { VolumeSpec } from '../../config/volume-options/options.js';
 
 /** The engine validates names only for its own `local` driver: names like `../x` and `a b` reach this code. */
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;

@@ -1,7 +1,7 @@
 /** Asks for a larger size when a volume with the option `autogrow` is nearly full. Runs on the host that has the volume mounted. */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf, withWantedSize } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { withController } from '../records/volume.js';

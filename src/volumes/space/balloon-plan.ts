@@ -7,8 +7,8 @@
  * changes for another reason, even while the plugin does not run. Only a trash can stand in for a part of the reserve (`loanFromReserve`).
  */
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, reserveOf } from '../../dataplane/store/pool-space.js';
-import type { ReplicaUsage } from '../../dataplane/store/store.js';
+import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
+import type { ReplicaUsage } from '../../dataplane/pools/store.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
@@ -46,7 +46,7 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
  *
  * Free space counts even if the backing file already has blocks for a part of it, because a file system does not prefer them:
  * ext4 took new blocks for most of the data that replaced deleted files. Only a backing file without holes cannot grow.
- * Blocks that it shares do not count here: they are not a part of the disk's free space (dataplane/store/claims.ts).
+ * Blocks that it shares do not count here: they are not a part of the disk's free space (dataplane/pools/claims.ts).
  */
 export function volumeSpace(
   { free, balloon, used }: Space,

@@ -11,13 +11,13 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
-import type { Store } from '../../dataplane/store/store.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
+import type { Store } from '../../dataplane/pools/store.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
-import type { TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
 import type { Demand } from '../trash/demand.js';

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { type DeviceCounters, readCounters } from '../../dataplane/access/activity.js';
-import type { LinkRoutes, RequestRoute } from '../../link/link.js';
+import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
 import type { VolumeDeps } from '../deps.js';
 import type { VolumeUse } from './volume-use.js';
 

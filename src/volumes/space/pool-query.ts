@@ -1,13 +1,13 @@
 /** Asks for pools and their space as they are now. The record of their host lags behind by up to half a minute. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
-import type { PoolSpace } from '../../dataplane/store/pool-space.js';
-import type { Store } from '../../dataplane/store/store.js';
+import type { PoolSpace } from '../../dataplane/pools/pool-space.js';
+import type { Store } from '../../dataplane/pools/store.js';
 import { AppError } from '../../errors.js';
 import { reuseFor } from '../../lib/reuse.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { LinkRoutes, RequestRoute } from '../../link/link.js';
-import { hostPoolsShape, type NodeRecord, type VolumeRecord } from '../../state/records.js';
+import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
+import { hostPoolsShape, type NodeRecord, type VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { activeReplica } from '../records/volume.js';
 

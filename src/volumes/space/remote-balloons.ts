@@ -6,7 +6,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';

@@ -2,18 +2,18 @@
  * Decides whether a pool can bear a snapshot, a rollback, a clone or a move, and takes the space from the free space of its volumes.
  *
  * A copy takes its space at once. Shared blocks take the same space later, when the volume overwrites them
- * (dataplane/store/claims.ts). So both are refused unless the pool has that space now.
+ * (dataplane/pools/claims.ts). So both are refused unless the pool has that space now.
  */
 import type { Ctx } from '../../context.js';
-import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/store/claims.js';
-import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
-import type { Replica, ReplicaKey } from '../../dataplane/store/replica.js';
-import type { Progress, Snapshot } from '../../dataplane/store/snapshots.js';
-import type { Store } from '../../dataplane/store/store.js';
+import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/pools/claims.js';
+import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/pools/pool-space.js';
+import type { Replica, ReplicaKey } from '../../dataplane/pools/replica.js';
+import type { Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
+import type { Store } from '../../dataplane/pools/store.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize } from '../../lib/size.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { replicaOf } from '../records/volume.js';
 import type { Trash } from '../trash/trash.js';
 import { enoughFreeBytes } from './balloon-plan.js';

@@ -6,8 +6,8 @@
  * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
  */
 import type { Ctx } from '../../context.js';
-import { isShortOfSpace } from '../../dataplane/store/pool-space.js';
-import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
+import { isShortOfSpace } from '../../dataplane/pools/pool-space.js';
+import type { NodeRecord, SpaceReport, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode, activeReplica } from '../records/volume.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';

@@ -1,8 +1,8 @@
 /** Corrects the attachment of a volume from what its target knows: after etcd was restored, or after this host has lost power. */
 import type { Ctx } from '../../context.js';
-import type { Admission } from '../../dataplane/targets/targets.js';
+import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ConvergeSituation } from '../converge/situation.js';
 import type { WantedVolume } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';

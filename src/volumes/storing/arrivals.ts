@@ -4,14 +4,14 @@
  *
  * INVARIANTS
  * - A replica has its note of arrival before it has a writer, and gets it only after the records have named it.
- * - Each replica of an earlier generation had a mark by then (moves/departures.ts). So the note with the highest generation is the
+ * - Each replica of an earlier generation had a mark by then (services/moves/departures.ts). So the note with the highest generation is the
  *   volume, whatever the records say.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope } from '../../dataplane/store/store.js';
-import { findFreePort } from '../../dataplane/targets/ports.js';
+import type { PoolScope } from '../../dataplane/pools/store.js';
+import { findFreePort } from '../../dataplane/vsm/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isArriving, isAt, type Place, withAcceptedReplica, withArrivingReplica } from '../records/moving.js';
 import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';

@@ -1,9 +1,9 @@
 /** Notices what other programs do to the backing files of volumes in use, long before the next regular check. */
 import type { Ctx } from '../../context.js';
-import type { ReplicaKey } from '../../dataplane/store/store.js';
+import type { ReplicaKey } from '../../dataplane/pools/store.js';
 import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { findReplacedFile } from './data-problems.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';

@@ -13,8 +13,8 @@
  * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it. Only the records count:
  *   a host that is idle or cut off keeps its target awake.
  */
-import type { CanRecreate } from '../../dataplane/targets/targets.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { CanRecreate } from '../../dataplane/vsm/targets.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isArriving } from '../records/moving.js';
 import { isRestoring, isShared } from '../records/volume.js';
 

@@ -4,7 +4,7 @@ import type { Ctx } from '../../context.js';
 import { rejectExcessiveGrowth } from '../../dataplane/file-systems/growth-limits.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { withGrownReplica, withRefusedSize } from '../records/growth.js';
 import { replicaOf } from '../records/volume.js';

@@ -1,14 +1,14 @@
-/** Connects the store that receives a replica with the one that has it (dataplane/store/transfers.ts). The plugins only relay bytes. */
+/** Connects the store that receives a replica with the one that has it (dataplane/pools/transfers.ts). The plugins only relay bytes. */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
-import type { Replica } from '../../dataplane/store/replica.js';
-import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/store/snapshots.js';
-import type { Store } from '../../dataplane/store/store.js';
-import type { Destination, Offer, Part, Received } from '../../dataplane/store/transfers.js';
+import type { Replica } from '../../dataplane/pools/replica.js';
+import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
+import type { Store } from '../../dataplane/pools/store.js';
+import type { Destination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
-import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../link/link.js';
+import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../cluster/link/link.js';
 import type { Room, SnapshotSpace } from '../space/snapshot-space.js';
 
 /** What the receiving host works with. */

@@ -1,10 +1,10 @@
 /** The part of a convergence on the host that stores a volume: observes its replica and its target, and carries out plan.ts. */
 import type { Ctx } from '../../context.js';
 import { PortTakenError } from '../../dataplane/roles/role-client.js';
-import { findFreePort } from '../../dataplane/targets/ports.js';
-import type { TargetObservation } from '../../dataplane/targets/targets.js';
+import { findFreePort } from '../../dataplane/vsm/ports.js';
+import type { TargetObservation } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import {
   targetSpec,

@@ -11,7 +11,7 @@ import type { OwnEvents } from '../../docker/own-events.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize } from '../../lib/size.js';
-import { type EarlyDeletion, earlyDeletionShape } from '../../state/records.js';
+import { type EarlyDeletion, earlyDeletionShape } from '../../cluster/state/records.js';
 import type { TrashRecords } from '../records/trash-records.js';
 
 /** Where the reports go, besides shared state. */

@@ -8,10 +8,10 @@
  * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/store/store.js';
+import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/pools/store.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { type Deletion, records as codecs } from '../../state/records.js';
+import { type Deletion, records as codecs } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf } from '../records/volume.js';

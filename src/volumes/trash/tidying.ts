@@ -3,10 +3,10 @@
  * of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
+import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/pools/store.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import { type Deletion, records as codecs } from '../../state/records.js';
+import { type Deletion, records as codecs } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { controllerOf, isShared, replicaOf, withActiveReplica, withController } from '../records/volume.js';
 import type { Expiry, Stay } from './expiry.js';

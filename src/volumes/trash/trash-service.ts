@@ -8,7 +8,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { EarlyDeletion, VolumeRecord } from '../../state/records.js';
+import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
@@ -21,8 +21,8 @@ import {
   withActiveReplica,
   withController,
 } from '../records/volume.js';
-import { PLACEMENT_LOCK, planTargetRecord } from '../service/creation.js';
-import { removalPending, removeVolume, waitForSnapshot } from '../service/removal.js';
+import { PLACEMENT_LOCK, planTargetRecord } from '../requests/creation.js';
+import { removalPending, removeVolume, waitForSnapshot } from '../requests/removal.js';
 import { rejectIfTooManyVolumes } from '../storing/storing.js';
 import { recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
 import {

@@ -8,12 +8,12 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
-import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
+import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/pools/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import { records as codecs, type VolumeRecord } from '../../state/records.js';
+import { records as codecs, type VolumeRecord } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
 import { RecentWrites } from '../space/recent-writes.js';

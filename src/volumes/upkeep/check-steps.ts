@@ -1,7 +1,7 @@
 /** The parts of the check of one volume (upkeep.ts) that come before and after its plans. The caller holds the volume's lock. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { targetSpec, wantedOf } from '../converge/wanted.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isControlledBy, isHeldByOperation, isRestoring, replicaOf } from '../records/volume.js';

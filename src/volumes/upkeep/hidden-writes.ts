@@ -1,7 +1,7 @@
-/** Ends the writes to a backing file that a mount hides, or whose pool has lost its image (dataplane/store/file/hidden-files.ts). */
+/** Ends the writes to a backing file that a mount hides, or whose pool has lost its image (dataplane/pools/file/hidden-files.ts). */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { LostWrites } from '../../dataplane/store/file/hidden-files.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { LostWrites } from '../../dataplane/pools/file/hidden-files.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { requirePlanned, targetSpec, wantedOf } from '../converge/wanted.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';

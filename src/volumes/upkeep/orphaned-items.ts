@@ -10,14 +10,14 @@ import type { Access } from '../../dataplane/access/access.js';
 import type { HostPathOf } from '../../dataplane/mounts/host-mounts.js';
 import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { type RoleContainers, targetName, parseRoleName } from '../../dataplane/roles/role-container.js';
-import { COPY_OUT } from '../../dataplane/store/file/identity.js';
-import { BACKING_FILE, movedDirectory, snapshotsDirectory } from '../../dataplane/store/file/layout.js';
-import type { Store } from '../../dataplane/store/store.js';
-import type { Targets } from '../../dataplane/targets/targets.js';
+import { COPY_OUT } from '../../dataplane/pools/file/identity.js';
+import { BACKING_FILE, movedDirectory, snapshotsDirectory } from '../../dataplane/pools/file/layout.js';
+import type { Store } from '../../dataplane/pools/store.js';
+import type { Targets } from '../../dataplane/vsm/targets.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
-import type { TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
@@ -64,7 +64,7 @@ export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promi
   ];
 }
 
-/** Finds the old data of moved volumes that this host does not delete by itself (moves/remains.ts). */
+/** Finds the old data of moved volumes that this host does not delete by itself (services/moves/remains.ts). */
 async function lastCopies({ paths, records, store }: OrphanedItemDeps): Promise<OrphanedItem[]> {
   // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
   return (await store.moveMarks.list('host')).flatMap((moved) => {

@@ -1,6 +1,6 @@
 /** Corrects the mount counts of a volume. They go wrong when the engine or the plugin stops between a mount and its unmount. */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { recordDirectAttachment } from '../using/attach.js';

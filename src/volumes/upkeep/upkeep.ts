@@ -7,7 +7,7 @@ import { actionName, routineActions, type StreamItem } from '../../docker/docker
 import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import {
   activeReplica,
   isControlledBy,

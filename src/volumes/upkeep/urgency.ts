@@ -1,7 +1,7 @@
 /** Finds the volumes that must not wait for the next regular check, because others wait for them. */
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import { roleInEvent } from '../../lib/container-labels.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { hasOutdatedAddress } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { isArriving } from '../records/moving.js';

@@ -11,12 +11,12 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { MissingDeviceError } from '../../dataplane/missing-device.js';
 import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
-import type { Admission } from '../../dataplane/targets/targets.js';
+import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError, hasCode } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
 import { sleep } from '../../lib/sleep.js';
-import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { type WantedVolume, deviceSpec, targetSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';

@@ -13,7 +13,7 @@ import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.j
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Problem } from '../storing/data-problems.js';
 
 /** A mount has failed while containers still use a dead device of the volume. */

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { LaterEpochError } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ConvergeSituation } from '../converge/situation.js';
 import { deviceSpec, requirePlanned, type WantedVolume } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';

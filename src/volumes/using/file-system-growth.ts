@@ -1,10 +1,10 @@
 /** Grows the device and the file system of a volume on the host that uses it, after its replica has grown. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { FailedGrowthError } from '../../dataplane/file-systems/ext4.js';
-import { isNearlyFull } from '../../dataplane/store/pool-space.js';
+import { isNearlyFull } from '../../dataplane/pools/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ConvergeSituation } from '../converge/situation.js';
 import { deviceSpec, requirePlanned } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';

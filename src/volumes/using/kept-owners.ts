@@ -11,7 +11,7 @@ import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Engine } from '../../docker/engine.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 
 /** What it takes to find a copy of Docker, and to restore the owner. */
 export interface KeptOwnersDeps {

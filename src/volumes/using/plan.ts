@@ -12,7 +12,7 @@
  *   engine mounts again right after its start, before they could be recreated.
  * - An initiator with an older image is replaced only at the next attach.
  */
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { WantedVolume } from '../converge/wanted.js';
 import { mustFileSystemGrow } from '../records/growth.js';
 

@@ -9,7 +9,7 @@
  */
 import { withDeadline } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { storingNode } from '../records/volume.js';
 

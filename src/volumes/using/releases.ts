@@ -5,7 +5,7 @@
  * release first waits for the disk with the file system still mounted: a mount that comes meanwhile needs no disk at all.
  */
 import { withDeadline } from '../../context.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode } from '../records/volume.js';

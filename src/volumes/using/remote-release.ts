@@ -1,8 +1,8 @@
 /** Lets a mount ask the host that has a volume attached whether containers still use it there. */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { LinkCalls, LinkRoutes, RequestRoute } from '../../link/link.js';
-import type { AttachmentRecord } from '../../state/records.js';
+import type { LinkCalls, LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
+import type { AttachmentRecord } from '../../cluster/state/records.js';
 import type { MountCounts } from './mount-counts.js';
 
 /** Takes the ID of a volume, and answers with the number of its mounts. */

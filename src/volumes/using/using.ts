@@ -4,7 +4,7 @@ import type { Device, AccessKind } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
 import { AppError } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import { type WantedVolume, requirePlanned, deviceSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';

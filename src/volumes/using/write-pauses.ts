@@ -12,10 +12,10 @@ import type { Access, IsDeviceInUse } from '../../dataplane/access/access.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import { type Freeze, type Freezer, InterruptedError } from '../../dataplane/file-systems/freezer.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { Targets } from '../../dataplane/targets/targets.js';
+import type { Targets } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { StoppingContainers } from './stopping-containers.js';
 
 /** What pauses work with. */

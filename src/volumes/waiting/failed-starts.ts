@@ -8,7 +8,7 @@ import type { Ctx } from '../../context.js';
 import type { ContainerState } from '../../docker/container-state.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 import { RecentMap } from '../../lib/recent-map.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { FailedStart } from './verdicts.js';
 
 /** A mount that this process has failed. Docker does not say for which container it was. */

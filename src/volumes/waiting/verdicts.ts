@@ -7,7 +7,7 @@
  * that name is empty, or somebody is restoring a backup into it.
  */
 import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { KnownVolumes } from '../records/known-volumes.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import { lastUseElsewhere, storingNode } from '../records/volume.js';

@@ -12,7 +12,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
-import type { ContainerProblem, VolumeRecord } from '../../state/records.js';
+import type { ContainerProblem, VolumeRecord } from '../../cluster/state/records.js';
 import type { Converger } from '../converge/converge.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';

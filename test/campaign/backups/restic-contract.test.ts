@@ -3,7 +3,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { beforeAll, onTestFinished } from 'vitest';
-import { buildRestic, type ResticDeps } from '../../../src/backups/restic/build.js';
+import { buildRestic, type ResticDeps } from '../../../src/services/backups/restic/build.js';
 import { describeRestic, type ResticUnderTest } from '../../contract/restic-contract.js';
 import { fakeRepository } from '../../fakes/restic.js';
 import { ctx } from '../../fakes/volume-host.js';

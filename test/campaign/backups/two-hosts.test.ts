@@ -1,8 +1,8 @@
 /** Two hosts of a cluster and their repositories. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { keys } from '../../../src/state/keys.js';
-import { newOperationRecord } from '../../../src/state/operation-record.js';
-import { records } from '../../../src/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { newOperationRecord } from '../../../src/cluster/state/operation-record.js';
+import { records } from '../../../src/cluster/state/records.js';
 import {
   addRepository,
   makeDirectoryPlace,

@@ -9,7 +9,7 @@ import {
   type CephPool,
   imageSpec,
   poolArguments,
-} from '../../../src/dataplane/ceph/ceph.js';
+} from '../../../src/dataplane/pools/ceph/client/ceph.js';
 import { createLog } from '../../../src/log.js';
 import { type LocalCephClient, startLocalCeph } from '../../support/ceph-client.js';
 import { type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';

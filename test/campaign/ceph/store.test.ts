@@ -1,6 +1,6 @@
 /** The RBD store on a real Ceph passes the same suites as the file store. */
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { Replica, Store } from '../../../src/dataplane/store/store.js';
+import type { Replica, Store } from '../../../src/dataplane/pools/store.js';
 import { type FailPoint, hookFailPoints } from '../../../src/lib/fail-points.js';
 import { startFiles } from '../../contract/file-pools.js';
 import { describeMoveMarks } from '../../contract/move-marks-contract.js';

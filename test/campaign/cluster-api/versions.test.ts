@@ -10,7 +10,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { serveClusterApi } from '../../../src/cluster-api/server.js';
+import { serveClusterApi } from '../../../src/cluster/docker-api/server.js';
 import type { EngineHost } from '../../../src/cluster/engines/engines.js';
 import { createLog } from '../../../src/log.js';
 import { execOk, waitFor } from '../../support/exec.js';

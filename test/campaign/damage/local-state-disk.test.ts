@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createLog } from '../../../src/log.js';
-import { openLocalState } from '../../../src/state/local/local-state.js';
-import type { State } from '../../../src/state/state.js';
+import { openLocalState } from '../../../src/cluster/state/local/local-state.js';
+import type { State } from '../../../src/cluster/state/state.js';
 import { execOk } from '../../support/exec.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -4,9 +4,9 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage, FailoverView } from '../../../src/admin/messages.js';
-import type { StandbyParcel } from '../../../src/failover/parcels.js';
+import type { StandbyParcel } from '../../../src/services/failover/parcels.js';
 import { readTar } from '../../../src/lib/tar.js';
-import type { FailoverRecord } from '../../../src/state/failover-record.js';
+import type { FailoverRecord } from '../../../src/cluster/state/failover-record.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';

@@ -2,7 +2,7 @@
 import * as fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { reserveOf } from '../../../src/dataplane/store/pool-space.js';
+import { reserveOf } from '../../../src/dataplane/pools/pool-space.js';
 import { type FailPoint, hookFailPoints } from '../../../src/lib/fail-points.js';
 import { ignore } from '../../contract/snapshots-contract.js';
 import { startFiles } from '../../contract/file-pools.js';

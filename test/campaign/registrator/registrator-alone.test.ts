@@ -74,13 +74,13 @@ it('the registrator registers running containers, also with a user-defined polic
 
 it('the registrator shows what a run would change, and what a policy registers for a container', async () => {
   const dry = await host.ok(
-    ...['exec', 'registrator', '/usr/bin/node', '/app/dist/standalone/main.js', '--dry-run'],
+    ...['exec', 'registrator', '/usr/bin/node', '/app/dist/registrator/standalone/main.js', '--dry-run'],
   );
   expect(dry).toContain(
     '0 to create, 0 to change, 0 to remove, 0 not written, because they belong to other programs',
   );
   const other = await host.ok(
-    ...['exec', 'registrator', '/usr/bin/node', '/app/dist/standalone/main.js', '--dry-run'],
+    ...['exec', 'registrator', '/usr/bin/node', '/app/dist/registrator/standalone/main.js', '--dry-run'],
     ...['--policies', 'skydns', '--instance', 'another'],
   );
   expect(other).toMatch(/^\+ \/skydns\/local\/skydns\/\w+\/\w+ = \{"host":"/m);

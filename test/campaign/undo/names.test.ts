@@ -4,8 +4,8 @@ import type { Ctx } from '../../../src/context.js';
 import { createProjectEngine, type ProjectEngine } from '../../../src/docker/project-engine.js';
 import { writeTar } from '../../../src/lib/tar.js';
 import { createLog } from '../../../src/log.js';
-import { createNetworks, restoreContainer } from '../../../src/projects/replacement.js';
-import { saveContainer } from '../../../src/projects/saved-container.js';
+import { createNetworks, restoreContainer } from '../../../src/services/projects/replacement.js';
+import { saveContainer } from '../../../src/services/projects/saved-container.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -1,6 +1,6 @@
 /** The trash on a real host: killed at its steps, with older records, and with Compose. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { keys } from '../../../src/state/keys.js';
+import { keys } from '../../../src/cluster/state/keys.js';
 import { openebs, withCli } from '../../support/cli.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { killAt, startCrashHost } from '../../support/crash.js';

@@ -3,11 +3,11 @@ import { createClusterView, type ClusterViewDeps } from '../../../src/admin/clus
 import type { Ctx } from '../../../src/context.js';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
-import { keys } from '../../../src/state/keys.js';
-import { records } from '../../../src/state/records.js';
-import type { Entry, State } from '../../../src/state/state.js';
-import { createBudget } from '../../../src/state/budget.js';
-import { EtcdError } from '../../../src/state/etcd-error.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { records } from '../../../src/cluster/state/records.js';
+import type { Entry, State } from '../../../src/cluster/state/state.js';
+import { createBudget } from '../../../src/cluster/state/budget.js';
+import { EtcdError } from '../../../src/cluster/state/etcd-error.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const etcd = { own: true, endpoints: ['https://127.0.0.1:23790'] };

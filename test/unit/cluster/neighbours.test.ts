@@ -8,7 +8,7 @@ import { type Certificates, ensureCertificates } from '../../../src/cluster/cert
 import { checkNeighbours, type NeighboursDeps } from '../../../src/cluster/neighbours.js';
 import type { Ctx } from '../../../src/context.js';
 import { createLog } from '../../../src/log.js';
-import type { PeerRecord } from '../../../src/state/records.js';
+import type { PeerRecord } from '../../../src/cluster/state/records.js';
 import { startAuthorityLink } from '../../support/link.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'neighbours-'));

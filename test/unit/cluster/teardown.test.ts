@@ -11,9 +11,9 @@ import { createHostPaths, type HostPaths } from '../../../src/dataplane/host-pat
 import { AppError } from '../../../src/errors.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { createLog } from '../../../src/log.js';
-import { keys } from '../../../src/state/keys.js';
-import { records } from '../../../src/state/records.js';
-import type { State } from '../../../src/state/state.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { records } from '../../../src/cluster/state/records.js';
+import type { State } from '../../../src/cluster/state/state.js';
 import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createFakeDataPlane, type FakeDataPlane } from '../../fakes/data-plane.js';
 import { createMemoryState } from '../../fakes/memory-state.js';

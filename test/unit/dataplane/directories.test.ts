@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeDirectories } from '../../../src/dataplane/directories.js';
 import { createHostPaths, type HostPaths } from '../../../src/dataplane/host-paths.js';
-import { backingDirectory } from '../../../src/dataplane/store/file/layout.js';
+import { backingDirectory } from '../../../src/dataplane/pools/file/layout.js';
 import { createLog } from '../../../src/log.js';
 
 let top: string;

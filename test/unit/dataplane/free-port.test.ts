@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import net from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { findFreePort } from '../../../src/dataplane/targets/ports.js';
+import { findFreePort } from '../../../src/dataplane/vsm/ports.js';
 
 const servers: net.Server[] = [];
 const ADDRESS = '127.0.0.1';

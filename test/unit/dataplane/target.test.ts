@@ -6,9 +6,9 @@ import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';
 import { createRoleObserver } from '../../../src/dataplane/roles/role-directory.js';
-import { backingFile } from '../../../src/dataplane/store/file/layout.js';
-import { createTargets } from '../../../src/dataplane/targets/container-targets.js';
-import type { TargetSpec } from '../../../src/dataplane/targets/targets.js';
+import { backingFile } from '../../../src/dataplane/pools/file/layout.js';
+import { createTargets } from '../../../src/dataplane/vsm/container-targets.js';
+import type { TargetSpec } from '../../../src/dataplane/vsm/targets.js';
 import { createLog } from '../../../src/log.js';
 
 const notUsed = () => Promise.reject(new Error('not used'));

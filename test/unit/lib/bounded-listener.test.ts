@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { ACCEPTS_AT_ONCE, ACCEPTS_PER_SECOND, listenBounded } from '../../../src/lib/bounded-listener.js';
 import { createLog } from '../../../src/log.js';
-import { serveHttp } from '../../../src/standalone/run.js';
+import { serveHttp } from '../../../src/registrator/standalone/run.js';
 
 const host = '127.0.0.1';
 let clients: Socket[];

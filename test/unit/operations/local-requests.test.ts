@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { LocalRequests, UnrequestedError } from '../../../src/operations/local-requests.js';
-import type { OperationRecord } from '../../../src/state/records.js';
+import type { OperationRecord } from '../../../src/cluster/state/records.js';
 import { stub } from '../../support/stub.js';
 
 const operation = (id: string, kind = 'backup') => stub<OperationRecord>({ id, kind, parameters: '/srv' });

@@ -2,9 +2,9 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { beginResize, resizeKind } from '../../../src/operations/resize.js';
-import { keys } from '../../../src/state/keys.js';
-import { type OperationRecord, records } from '../../../src/state/records.js';
-import type { State } from '../../../src/state/state.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { type OperationRecord, records } from '../../../src/cluster/state/records.js';
+import type { State } from '../../../src/cluster/state/state.js';
 import type { VolumeDeps } from '../../../src/volumes/deps.js';
 import { withActiveReplica } from '../../../src/volumes/records/volume.js';
 import { createMemoryState } from '../../fakes/memory-state.js';

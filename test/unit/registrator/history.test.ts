@@ -15,10 +15,10 @@ import { Evaluation } from '../../../src/registrator/evaluation.js';
 import { ObservedObjects } from '../../../src/registrator/observed-objects.js';
 import type { Policy } from '../../../src/registrator/policies/policy.js';
 import { parseSource, Registry } from '../../../src/registrator/registry.js';
-import { keys } from '../../../src/state/keys.js';
+import { keys } from '../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
-import { records } from '../../../src/state/records.js';
-import type { State } from '../../../src/state/state.js';
+import { records } from '../../../src/cluster/state/records.js';
+import type { State } from '../../../src/cluster/state/state.js';
 import { split, type Thing, turn, UnreliableEngine } from '../../fakes/untold-engine.js';
 import { createRandom, type Random } from '../../support/random.js';
 

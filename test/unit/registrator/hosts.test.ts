@@ -18,7 +18,7 @@ import type { AgentService } from '../../../src/registrator/backends/consul/regi
 import { EtcdBackend } from '../../../src/registrator/backends/etcd/etcd-backend.js';
 import { createPolicyDirectory } from '../../../src/registrator/policies/user-policies.js';
 import { Registrator } from '../../../src/registrator/registrator.js';
-import type { State } from '../../../src/state/state.js';
+import type { State } from '../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { inspectionOf, type MadeUp, serversByRule, type TraefikDocument } from '../../support/routes.js';
 

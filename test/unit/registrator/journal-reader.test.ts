@@ -9,8 +9,8 @@ import {
   recordOf,
   timeSlices,
 } from '../../../src/registrator/journal-records.js';
-import { keys } from '../../../src/state/keys.js';
-import { records } from '../../../src/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { records } from '../../../src/cluster/state/records.js';
 import { createFaultyState, type FaultyState } from '../../fakes/faulty-state.js';
 import { createLogLines } from '../../support/log-lines.js';
 

@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from 'vitest';
 import type { DockerEvent, EventListener, Gap, StreamItem } from '../../../src/docker/docker-event.js';
 import { Journal, type JournalLimits } from '../../../src/registrator/journal.js';
-import { keys } from '../../../src/state/keys.js';
-import { type EventRecord, records } from '../../../src/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { type EventRecord, records } from '../../../src/cluster/state/records.js';
 import { uniqueNano } from '../../fakes/engine-server.js';
 import { createFaultyState, type FaultyState } from '../../fakes/faulty-state.js';
 import { waitFor } from '../../support/exec.js';

@@ -10,16 +10,16 @@ import {
   incomingDirectory,
   movedDirectory,
   snapshotsDirectory,
-} from '../../../src/dataplane/store/file/layout.js';
+} from '../../../src/dataplane/pools/file/layout.js';
 import { VOLUME_ID } from '../../../src/dataplane/volume-id.js';
 import { AppError } from '../../../src/errors.js';
 import { quote } from '../../../src/lib/text.js';
-import { records } from '../../../src/state/records.js';
-import { keys } from '../../../src/state/keys.js';
-import { describeMkfsOptions } from '../../../src/volume-options/mkfs-options.js';
-import { describeMountOptions } from '../../../src/volume-options/mount-options.js';
-import { optionTable, parseOptions, type VolumeSpec } from '../../../src/volume-options/options.js';
-import { newTargetRecord, newVolumeRecord } from '../../../src/volumes/service/creation.js';
+import { records } from '../../../src/cluster/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { describeMkfsOptions } from '../../../src/config/volume-options/mkfs-options.js';
+import { describeMountOptions } from '../../../src/config/volume-options/mount-options.js';
+import { optionTable, parseOptions, type VolumeSpec } from '../../../src/config/volume-options/options.js';
+import { newTargetRecord, newVolumeRecord } from '../../../src/volumes/requests/creation.js';
 import {
   newAttachmentRecord,
   parseVolumeName,

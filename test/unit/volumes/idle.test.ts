@@ -1,7 +1,7 @@
 /** Idle volumes: targets that sleep, and volumes that are not checked any more. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { keys } from '../../../src/state/keys.js';
-import { records } from '../../../src/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { records } from '../../../src/cluster/state/records.js';
 import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';

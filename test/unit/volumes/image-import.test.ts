@@ -2,8 +2,8 @@
 import { expect, it } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
-import { StartingService } from '../../../src/volumes/service/starting-service.js';
-import type { VolumeService } from '../../../src/volumes/service/volume-service.js';
+import { StartingService } from '../../../src/volumes/requests/starting-service.js';
+import type { VolumeService } from '../../../src/volumes/requests/volume-service.js';
 import { stub } from '../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../../src/state/records.js';
+import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../../src/cluster/state/records.js';
 import { readyVolume } from '../../fakes/volume.js';
 import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../src/volumes/converge/plan.js';
 import type { WantedVolume } from '../../../src/volumes/converge/wanted.js';

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { AccessMode } from '../../../src/config/values.js';
 import { AppError } from '../../../src/errors.js';
-import { keys } from '../../../src/state/keys.js';
-import { type AttachmentRecord, records } from '../../../src/state/records.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { type AttachmentRecord, records } from '../../../src/cluster/state/records.js';
 import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';

@@ -1,9 +1,9 @@
 /** A volume with a replica on each of two hosts, as a move leaves it between its steps. The test writes the records itself. */
 import { beforeEach, expect, it } from 'vitest';
 import { rejectIfNodeInUse } from '../../../src/cluster/requests/nodes.js';
-import { keys } from '../../../src/state/keys.js';
-import { records, type ReplicaRecord, type VolumeRecord } from '../../../src/state/records.js';
-import { newTargetRecord } from '../../../src/volumes/service/creation.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { records, type ReplicaRecord, type VolumeRecord } from '../../../src/cluster/state/records.js';
+import { newTargetRecord } from '../../../src/volumes/requests/creation.js';
 import { findOrphanedItems } from '../../../src/volumes/upkeep/orphaned-items.js';
 import { type Node, VolumeCluster } from '../../fakes/volume-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';

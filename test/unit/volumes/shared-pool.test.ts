@@ -1,7 +1,7 @@
 /** A volume in a pool without a host, through the real services of three hosts. */
 import { beforeEach, expect, it, vi } from 'vitest';
 import { beginResize } from '../../../src/operations/resize.js';
-import { keys } from '../../../src/state/keys.js';
+import { keys } from '../../../src/cluster/state/keys.js';
 import { Autogrow } from '../../../src/volumes/space/autogrow.js';
 import type { Use } from '../../../src/volumes/space/volume-use.js';
 import { FakeSharedPool, SHARED_POOL } from '../../fakes/shared-pool.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
-import { renameProblem } from '../../../src/startup/node-identity.js';
+import { renameProblem } from '../../../src/app/startup/node-identity.js';
 import { mountFailure } from '../../../src/volumes/volume-errors.js';
 
 const caller = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -13,10 +13,10 @@
  * `overwrite`. The claims stay, so that the key is written when it is free.
  */
 import { createHash } from 'node:crypto';
-import { keys } from '../../../state/keys.js';
-import { records } from '../../../state/records.js';
-import type { Comparison, Entry, Operation, Transaction } from '../../../state/state.js';
-import { unchanged } from '../../../state/transaction.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { records } from '../../../cluster/state/records.js';
+import type { Comparison, Entry, Operation, Transaction } from '../../../cluster/state/state.js';
+import { unchanged } from '../../../cluster/state/transaction.js';
 import { type Candidate, decisive, mergedValue, type WantedValue } from '../common.js';
 
 /** A claim as etcd has it. */

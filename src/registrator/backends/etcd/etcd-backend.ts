@@ -9,7 +9,7 @@ import { AppError, hasCode } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { sleep } from '../../../lib/sleep.js';
 import { few } from '../../../lib/text.js';
-import { type Lease, type State, type Transaction, AccessDeniedError } from '../../../state/state.js';
+import { type Lease, type State, type Transaction, AccessDeniedError } from '../../../cluster/state/state.js';
 import type { KeyProblem } from '../../problems.js';
 import type { BackendStats, CloseMode } from '../backend.js';
 import { isConflict, mergedValue, ProblemKeys, type WantedValue } from '../common.js';

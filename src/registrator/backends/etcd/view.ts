@@ -7,10 +7,16 @@
 import type { Ctx } from '../../../context.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import type { Log } from '../../../log.js';
-import { keys } from '../../../state/keys.js';
-import { records } from '../../../state/records.js';
-import { changesOf, type Entry, type State, type Transaction, type Watch } from '../../../state/state.js';
-import { keyOf } from '../../../state/transaction.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { records } from '../../../cluster/state/records.js';
+import {
+  changesOf,
+  type Entry,
+  type State,
+  type Transaction,
+  type Watch,
+} from '../../../cluster/state/state.js';
+import { keyOf } from '../../../cluster/state/transaction.js';
 import type { StoredClaim, KeyState } from './claims.js';
 
 /** What the watches have delivered about a key. */

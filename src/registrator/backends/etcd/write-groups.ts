@@ -1,5 +1,5 @@
 /** Groups the writes of many keys into few transactions. */
-import type { Transaction } from '../../../state/state.js';
+import type { Transaction } from '../../../cluster/state/state.js';
 
 /** The transaction that brings one key up to date. */
 export interface KeyWrite {

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { ownVolumesOf } from '../../../docker/containers.js';
 import { type ObjectKind, objectKinds } from '../../../docker/objects.js';
 import type { PolicyDefinition, Subject } from '../policy.js';
-import { keys } from '../../../state/keys.js';
+import { keys } from '../../../cluster/state/keys.js';
 
 const config = z.strictObject({});
 

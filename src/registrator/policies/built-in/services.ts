@@ -18,7 +18,7 @@
 import { z } from 'zod';
 import { isLoopback } from '../../../lib/addresses.js';
 import { few } from '../../../lib/text.js';
-import { keys } from '../../../state/keys.js';
+import { keys } from '../../../cluster/state/keys.js';
 import {
   type PolicyDefinition,
   type ContainerOfSubject,

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { isOwnContainer } from '../../../lib/container-labels.js';
 import { asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
-import { keys } from '../../../state/keys.js';
+import { keys } from '../../../cluster/state/keys.js';
 import { type PublishedContainer, routesOf } from '../../traefik/container-routes.js';
 import type { Endpoint, FindEndpoint } from '../../traefik/endpoints.js';
 import { isInvented, MAX_NAME, readBoolean } from '../../traefik/labels.js';

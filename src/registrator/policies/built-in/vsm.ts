@@ -1,6 +1,6 @@
 /** The targets (VSMs) of the cluster's volumes, each with its address and state. */
 import { z } from 'zod';
-import { keys } from '../../../state/keys.js';
+import { keys } from '../../../cluster/state/keys.js';
 import type { PolicyDefinition, Subject } from '../policy.js';
 
 const config = z.strictObject({});

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createBoundedDiscovery } from '../../../../src/cluster/discovery/discovery.js';
-import type { Address } from '../../../../src/link/link.js';
+import type { Address } from '../../../../src/cluster/link/link.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';

@@ -24,8 +24,8 @@ import { Engines } from '../../../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../../../src/cluster/engines/host-sockets.js';
 import { parseJson } from '../../../../src/lib/json.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
-import { type PeerRecord, records } from '../../../../src/state/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { type PeerRecord, records } from '../../../../src/cluster/state/records.js';
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt, startAuthorityLink } from '../../../support/link.js';
 import { OPEN_MS, serveEngine } from '../../../../src/cluster/engines/own-engine.js';
@@ -83,7 +83,7 @@ beforeAll(async () => {
     node: 'n1',
     certificates: () => certificates,
     peers: () => peers,
-    // The checks for lost hosts would add up the faults of different tests. test/unit/link/link.test.ts covers them.
+    // The checks for lost hosts would add up the faults of different tests. test/unit/cluster/link/link.test.ts covers them.
     checkMs: 3_600_000,
   });
   const engines = new Engines({

@@ -11,22 +11,22 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished,
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { askToJoin } from '../../../../src/cluster/join/client.js';
 import { acceptJoins } from '../../../../src/cluster/join/accept.js';
-import { createPassCheck } from '../../../../src/link/pass-check.js';
+import { createPassCheck } from '../../../../src/cluster/link/pass-check.js';
 import { Tokens } from '../../../../src/cluster/join/tokens.js';
-import { HOST_PASS, withPass } from '../../../../src/link/pass.js';
+import { HOST_PASS, withPass } from '../../../../src/cluster/link/pass.js';
 import type { Ctx } from '../../../../src/context.js';
 import { MAX_GUESTS, TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
-import { records } from '../../../../src/state/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { records } from '../../../../src/cluster/state/records.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { type Attack, silent, tlsAttacks } from '../../../support/flood.js';
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt, startAuthorityLink } from '../../../support/link.js';
 import { serveEngine } from '../../../../src/cluster/engines/own-engine.js';
 import { AuthorityTrust } from '../../../../src/cluster/trust/authority-trust.js';
-import { clockRoute } from '../../../../src/link/clock.js';
-import type { HostLink } from '../../../../src/link/host-link.js';
+import { clockRoute } from '../../../../src/cluster/link/clock.js';
+import type { HostLink } from '../../../../src/cluster/link/host-link.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'strangers-'));
 const engineSocket = join(directory, 'docker.sock');

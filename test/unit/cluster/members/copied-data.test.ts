@@ -4,7 +4,7 @@ import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
-import type { Members, Member, MemberStatus } from '../../../../src/state/members.js';
+import type { Members, Member, MemberStatus } from '../../../../src/cluster/state/members.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -5,7 +5,7 @@ import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { AppError, type ErrorCode } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import type { State } from '../../../../src/state/state.js';
+import type { State } from '../../../../src/cluster/state/state.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const MIB = 2 ** 20;

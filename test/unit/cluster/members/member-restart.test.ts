@@ -7,8 +7,8 @@ import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { sleep } from '../../../../src/lib/sleep.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
-import type { State } from '../../../../src/state/state.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { State } from '../../../../src/cluster/state/state.js';
 import { viewCluster, viewMember } from '../../../fakes/member-view.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 

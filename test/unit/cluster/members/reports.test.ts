@@ -4,7 +4,7 @@ import { Observation, type ObservationDeps } from '../../../../src/cluster/membe
 import { reportOf } from '../../../../src/cluster/members/formation-view.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
-import type { Member } from '../../../../src/state/members.js';
+import type { Member } from '../../../../src/cluster/state/members.js';
 import { viewStatus } from '../../../fakes/member-view.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { stub } from '../../../support/stub.js';

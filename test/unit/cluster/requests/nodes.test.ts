@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createNodeRequests, rejectIfNodeInUse } from '../../../../src/cluster/requests/nodes.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
-import { readNames } from '../../../../src/state/node-names.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { readNames } from '../../../../src/cluster/state/node-names.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { records, type ReplicaRecord, type VolumeRecord } from '../../../../src/state/records.js';
-import type { State } from '../../../../src/state/state.js';
+import { records, type ReplicaRecord, type VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { State } from '../../../../src/cluster/state/state.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -8,7 +8,7 @@ import { parseToken } from '../../../../src/cluster/join/token-text.js';
 import { createToken } from '../../../../src/cluster/requests/tokens.js';
 import type { OwnCluster } from '../../../../src/cluster/own-cluster.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { stub } from '../../../support/stub.js';
 

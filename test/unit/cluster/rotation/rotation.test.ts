@@ -20,10 +20,10 @@ import { type Certificates, ensureCertificates } from '../../../../src/cluster/c
 import type { Ctx } from '../../../../src/context.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { records } from '../../../../src/state/records.js';
-import type { Operation, State } from '../../../../src/state/state.js';
+import { records } from '../../../../src/cluster/state/records.js';
+import type { Operation, State } from '../../../../src/cluster/state/state.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let root: string;

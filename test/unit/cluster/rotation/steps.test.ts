@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { reasonNotReady, nextStepOf, type Participant } from '../../../../src/cluster/rotation/progress.js';
-import type { RotationStep } from '../../../../src/state/cluster-records.js';
+import type { RotationStep } from '../../../../src/cluster/state/cluster-records.js';
 
 const rotation = (step: RotationStep) => ({ id: 'x', step });
 const host = (step: RotationStep | null, more: Partial<Participant> = {}): Participant => ({

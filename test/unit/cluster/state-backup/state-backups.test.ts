@@ -9,10 +9,10 @@ import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { records } from '../../../../src/state/records.js';
-import type { State } from '../../../../src/state/state.js';
+import { records } from '../../../../src/cluster/state/records.js';
+import type { State } from '../../../../src/cluster/state/state.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let root: string;

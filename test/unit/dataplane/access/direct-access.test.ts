@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { createDirectAccess } from '../../../../src/dataplane/access/direct-access.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { rejectReplaced } from '../../../../src/dataplane/store/file/identity.js';
-import { backingDirectory, backingFile } from '../../../../src/dataplane/store/file/layout.js';
+import { rejectReplaced } from '../../../../src/dataplane/pools/file/identity.js';
+import { backingDirectory, backingFile } from '../../../../src/dataplane/pools/file/layout.js';
 
 afterEach(() => {
   vi.restoreAllMocks();

@@ -21,7 +21,7 @@ import { parseMountInfo } from '../../../../src/lib/mount-info.js';
 import { isDeviceInUse } from '../../../../src/dataplane/access/access.js';
 import type { FileSystem } from '../../../../src/config/values.js';
 import { createLog } from '../../../../src/log.js';
-import type { VolumeSpec } from '../../../../src/volume-options/options.js';
+import type { VolumeSpec } from '../../../../src/config/volume-options/options.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 
 const ctx = (signal = new AbortController().signal): Ctx => ({

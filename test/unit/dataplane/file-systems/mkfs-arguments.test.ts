@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { FileSystem } from '../../../../src/config/values.js';
 import { mkfsArguments } from '../../../../src/dataplane/file-systems/mkfs.js';
-import { parseMkfsOptions, sectorBytesFor } from '../../../../src/volume-options/mkfs-options.js';
-import type { VolumeOptions } from '../../../../src/volume-options/options.js';
+import { parseMkfsOptions, sectorBytesFor } from '../../../../src/config/volume-options/mkfs-options.js';
+import type { VolumeOptions } from '../../../../src/config/volume-options/options.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 
 const MIB = 2 ** 20;

@@ -13,8 +13,8 @@ import { makeDirectories } from '../../../../src/dataplane/directories.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import { askRole, hold } from '../../../../src/dataplane/roles/role-client.js';
 import { createRoleObserver, writeSpec } from '../../../../src/dataplane/roles/role-directory.js';
-import { idleBytes } from '../../../../src/dataplane/store/file/usage.js';
-import { recordLost } from '../../../../src/dataplane/targets/served-record.js';
+import { idleBytes } from '../../../../src/dataplane/pools/file/usage.js';
+import { recordLost } from '../../../../src/dataplane/vsm/served-record.js';
 import { createLog } from '../../../../src/log.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

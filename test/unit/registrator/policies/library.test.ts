@@ -10,9 +10,9 @@ import {
 import { type Policy, subjectOf } from '../../../../src/registrator/policies/policy.js';
 import { Sandbox } from '../../../../src/registrator/policies/sandbox.js';
 import { AppError } from '../../../../src/errors.js';
-import { keys } from '../../../../src/state/keys.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import type { State } from '../../../../src/state/state.js';
+import type { State } from '../../../../src/cluster/state/state.js';
 import { eventually } from '../../../support/eventually.js';
 import { type LogLines, createLogLines } from '../../../support/log-lines.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { AttachmentRecord, TargetRecord } from '../../../../src/state/records.js';
+import type { AttachmentRecord, TargetRecord } from '../../../../src/cluster/state/records.js';
 import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../../src/volumes/converge/plan.js';
 import type { WantedVolume } from '../../../../src/volumes/converge/wanted.js';
 import { withActiveReplica } from '../../../../src/volumes/records/volume.js';

@@ -1,8 +1,8 @@
 /** Whether host `one` is cut off from a Ceph pool that works for host `two`. */
 import { beforeEach, expect, it } from 'vitest';
-import type { CephClient } from '../../../../src/dataplane/ceph/client.js';
+import type { CephClient } from '../../../../src/dataplane/pools/ceph/client/client.js';
 import { AppError } from '../../../../src/errors.js';
-import type { Link } from '../../../../src/link/link.js';
+import type { Link } from '../../../../src/cluster/link/link.js';
 import { CephPools, type CephPoolsDeps } from '../../../../src/volumes/pools/ceph-pools.js';
 import type { Use } from '../../../../src/volumes/space/volume-use.js';
 import { ctx } from '../../../fakes/volume-host.js';

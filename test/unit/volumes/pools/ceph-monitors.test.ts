@@ -1,7 +1,7 @@
 /** The records and the initiators follow the monitors of Ceph. */
 import { EventEmitter, once } from 'node:events';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import type { CephClient } from '../../../../src/dataplane/ceph/client.js';
+import type { CephClient } from '../../../../src/dataplane/pools/ceph/client/client.js';
 import { followMonitors } from '../../../../src/volumes/pools/ceph-monitors.js';
 import { FakeSharedPool, SHARED_POOL } from '../../../fakes/shared-pool.js';
 import { VolumeCluster } from '../../../fakes/volume-cluster.js';

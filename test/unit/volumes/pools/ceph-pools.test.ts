@@ -1,9 +1,9 @@
 /** The removal of a Ceph pool that has volumes. */
 import { beforeEach, expect, it, vi } from 'vitest';
-import type { CephClient } from '../../../../src/dataplane/ceph/client.js';
+import type { CephClient } from '../../../../src/dataplane/pools/ceph/client/client.js';
 import { AppError } from '../../../../src/errors.js';
-import type { Link } from '../../../../src/link/link.js';
-import { keys } from '../../../../src/state/keys.js';
+import type { Link } from '../../../../src/cluster/link/link.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { CephPools } from '../../../../src/volumes/pools/ceph-pools.js';
 import { FakeSharedPool, SHARED_POOL } from '../../../fakes/shared-pool.js';
 import { VolumeCluster } from '../../../fakes/volume-cluster.js';

@@ -1,6 +1,6 @@
 import { afterEach, expect, it, vi } from 'vitest';
-import { keys } from '../../../../src/state/keys.js';
-import type { WatchListener } from '../../../../src/state/state.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { WatchListener } from '../../../../src/cluster/state/state.js';
 import { isUnavailable, Liveness } from '../../../../src/volumes/records/liveness.js';
 
 let now = 1000;

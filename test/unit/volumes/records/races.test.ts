@@ -1,8 +1,8 @@
 /** Each write to the records of a volume, when another host writes between its decision and its transaction. */
 import { describe, expect, it } from 'vitest';
-import { cephPoolRecord } from '../../../../src/state/ceph-pool-record.js';
-import { keys } from '../../../../src/state/keys.js';
-import type { Reservation, VolumeRecord } from '../../../../src/state/records.js';
+import { cephPoolRecord } from '../../../../src/cluster/state/ceph-pool-record.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { Reservation, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import {
   attachmentIs,

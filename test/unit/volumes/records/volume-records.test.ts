@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/state/keys.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
-import type { State } from '../../../../src/state/state.js';
-import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/service/creation.js';
+import { openRecordCache, type RecordCache } from '../../../../src/cluster/state/record-cache.js';
+import type { State } from '../../../../src/cluster/state/state.js';
+import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/requests/creation.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 

@@ -1,6 +1,6 @@
 import { afterEach, expect, it, vi } from 'vitest';
-import type { VolumeRecord } from '../../../../src/state/records.js';
-import { parseOptions } from '../../../../src/volume-options/options.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
+import { parseOptions } from '../../../../src/config/volume-options/options.js';
 import { withGrownReplica, withRefusedSize, withWantedSize } from '../../../../src/volumes/records/growth.js';
 import { Autogrow, nextSize } from '../../../../src/volumes/space/autogrow.js';
 import type { Use } from '../../../../src/volumes/space/volume-use.js';

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { reserveOf } from '../../../../src/dataplane/store/pool-space.js';
+import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
 import {
   planAround,
   planBalloons,

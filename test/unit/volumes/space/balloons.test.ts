@@ -1,9 +1,9 @@
 /** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { PoolDisk } from '../../../../src/dataplane/store/pool-space.js';
+import type { PoolDisk } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import { Balloons } from '../../../../src/volumes/space/balloons.js';
-import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
+import type { TargetRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { noClaims } from '../../../fakes/store.js';

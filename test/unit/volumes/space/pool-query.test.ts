@@ -1,8 +1,8 @@
 /** What a host learns about the pool of a volume that another host stores. */
 import { expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
-import type { LinkCalls } from '../../../../src/link/link.js';
-import type { NodeRecord } from '../../../../src/state/records.js';
+import type { LinkCalls } from '../../../../src/cluster/link/link.js';
+import type { NodeRecord } from '../../../../src/cluster/state/records.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { queryHostPools, queryPoolSpace } from '../../../../src/volumes/space/pool-query.js';
 import { ctx } from '../../../fakes/volume-host.js';

@@ -1,6 +1,6 @@
 /** The guards of the new host of a move. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { ReplicaRecord } from '../../../../src/state/records.js';
+import type { ReplicaRecord } from '../../../../src/cluster/state/records.js';
 import { acceptReplica, reclaimVolume } from '../../../../src/volumes/storing/arrivals.js';
 import { BareHost, DB, ID, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';

@@ -1,9 +1,9 @@
 /** What keeps the data of `db` in the trash of host one, each guard against the records that it is there for. */
 import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { LostDataError } from '../../../../src/dataplane/store/store.js';
-import { keys } from '../../../../src/state/keys.js';
-import { records, type VolumeRecord } from '../../../../src/state/records.js';
+import { LostDataError } from '../../../../src/dataplane/pools/store.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { replicaOf } from '../../../../src/volumes/records/volume.js';
 import { TrashService } from '../../../../src/volumes/trash/trash-service.js';
 import { BareHost, DB, ID, volumeIs, volumeIsInTrash, type Writes } from '../../../fakes/bare-host.js';

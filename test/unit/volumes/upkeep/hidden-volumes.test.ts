@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
-import type { VolumeRecord } from '../../../../src/state/records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { HiddenVolumes } from '../../../../src/volumes/upkeep/hidden-volumes.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

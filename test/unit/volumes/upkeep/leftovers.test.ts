@@ -1,8 +1,8 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { keys } from '../../../../src/state/keys.js';
-import { records } from '../../../../src/state/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { records } from '../../../../src/cluster/state/records.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 
 let host: VolumeHost;

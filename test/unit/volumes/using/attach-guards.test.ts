@@ -1,10 +1,10 @@
 /** When a host must not take the attachment of a volume, with etcd and without it. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import type { DeviceSpec } from '../../../../src/dataplane/access/access.js';
-import type { TargetObservation } from '../../../../src/dataplane/targets/targets.js';
+import type { TargetObservation } from '../../../../src/dataplane/vsm/targets.js';
 import { AppError } from '../../../../src/errors.js';
-import { keys } from '../../../../src/state/keys.js';
-import type { AttachmentRecord } from '../../../../src/state/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { AttachmentRecord } from '../../../../src/cluster/state/records.js';
 import { wantedOf } from '../../../../src/volumes/converge/wanted.js';
 import {
   acquireAttachment,

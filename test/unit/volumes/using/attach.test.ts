@@ -1,8 +1,8 @@
 /** Attachments on the host that stores the volume: while etcd is unavailable, and while another host has the volume. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { HostLink } from '../../../../src/link/host-link.js';
-import { keys } from '../../../../src/state/keys.js';
-import { type AttachmentRecord, records, type VolumeRecord } from '../../../../src/state/records.js';
+import { HostLink } from '../../../../src/cluster/link/host-link.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { type AttachmentRecord, records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { newAttachmentRecord } from '../../../../src/volumes/records/volume.js';
 import { serveMountCounts } from '../../../../src/volumes/using/remote-release.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';

@@ -1,7 +1,7 @@
 /** A host fences others, and corrects the attachment of a shared volume, only with what shared state says now. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { LaterEpochError } from '../../../../src/dataplane/access/access.js';
-import type { VolumeRecord } from '../../../../src/state/records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import type { ConvergeSituation } from '../../../../src/volumes/converge/situation.js';
 import { wantedOf } from '../../../../src/volumes/converge/wanted.js';
 import { fencePreviousUser, recordLaterDevice } from '../../../../src/volumes/using/fencing.js';

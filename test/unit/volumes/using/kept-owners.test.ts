@@ -7,7 +7,7 @@ import type { Ctx } from '../../../../src/context.js';
 import { isEmptyDirectory, restoreOwner } from '../../../../src/dataplane/file-systems/data-directory.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
-import type { VolumeRecord } from '../../../../src/state/records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { KeptOwners } from '../../../../src/volumes/using/kept-owners.js';
 import { readyVolume } from '../../../fakes/volume.js';
 

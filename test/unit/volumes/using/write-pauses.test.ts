@@ -4,7 +4,7 @@ import type { Device } from '../../../../src/dataplane/access/access.js';
 import type { MountObservation } from '../../../../src/dataplane/file-systems/file-systems.js';
 import type { Freeze } from '../../../../src/dataplane/file-systems/freezer.js';
 import type { ContainerState } from '../../../../src/docker/container-state.js';
-import type { VolumeRecord } from '../../../../src/state/records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { StoppingContainers } from '../../../../src/volumes/using/stopping-containers.js';
 import { LEASE_MS, WritePauses } from '../../../../src/volumes/using/write-pauses.js';
 import { ctx } from '../../../fakes/volume-host.js';

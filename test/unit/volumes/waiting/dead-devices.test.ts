@@ -2,8 +2,8 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { keys } from '../../../../src/state/keys.js';
-import { records } from '../../../../src/state/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { records } from '../../../../src/cluster/state/records.js';
 import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { fakeDevice } from '../../../fakes/data-plane.js';
 import { StartingEngine } from '../../../fakes/starting-engine.js';

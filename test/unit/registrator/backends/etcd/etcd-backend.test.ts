@@ -3,11 +3,11 @@ import { AppError } from '../../../../../src/errors.js';
 import { createLog } from '../../../../../src/log.js';
 import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
-import { keys } from '../../../../../src/state/keys.js';
+import { keys } from '../../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
-import { records } from '../../../../../src/state/records.js';
+import { records } from '../../../../../src/cluster/state/records.js';
 import { createLogLines } from '../../../../support/log-lines.js';
-import { AccessDeniedError } from '../../../../../src/state/state.js';
+import { AccessDeniedError } from '../../../../../src/cluster/state/state.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };

@@ -9,10 +9,10 @@ import type { RegistryBackend } from '../../../../../src/registrator/backends/ba
 import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
 import { isConflict, mergedValue, type MergeRule } from '../../../../../src/registrator/backends/common.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
-import { keys } from '../../../../../src/state/keys.js';
+import { keys } from '../../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
-import { records } from '../../../../../src/state/records.js';
-import type { Entry, State } from '../../../../../src/state/state.js';
+import { records } from '../../../../../src/cluster/state/records.js';
+import type { Entry, State } from '../../../../../src/cluster/state/state.js';
 import { AppError } from '../../../../../src/errors.js';
 import { createRandom, type Random } from '../../../../support/random.js';
 

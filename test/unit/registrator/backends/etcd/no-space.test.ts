@@ -3,9 +3,9 @@ import { AppError } from '../../../../../src/errors.js';
 import { createLog } from '../../../../../src/log.js';
 import type { RegistryBackend } from '../../../../../src/registrator/backends/backend.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
-import { keys } from '../../../../../src/state/keys.js';
+import { keys } from '../../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
-import type { State } from '../../../../../src/state/state.js';
+import type { State } from '../../../../../src/cluster/state/state.js';
 import { eventually } from '../../../../support/eventually.js';
 
 const log = createLog('silent');

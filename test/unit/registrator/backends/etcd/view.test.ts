@@ -1,8 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { RegistryView } from '../../../../../src/registrator/backends/etcd/view.js';
-import { keys } from '../../../../../src/state/keys.js';
-import { records } from '../../../../../src/state/records.js';
-import type { Entry, State, Transaction, WatchEvent, WatchListener } from '../../../../../src/state/state.js';
+import { keys } from '../../../../../src/cluster/state/keys.js';
+import { records } from '../../../../../src/cluster/state/records.js';
+import type {
+  Entry,
+  State,
+  Transaction,
+  WatchEvent,
+  WatchListener,
+} from '../../../../../src/cluster/state/state.js';
 import { createLogLines } from '../../../../support/log-lines.js';
 
 const KEY = '/reg/a';

@@ -1,0 +1,128 @@
+/** Connects the tasks that run beside Docker's calls: this host's part of the cluster, and its repairs and reports. */
+import { createClusterView } from '../../admin/cluster-view.js';
+import { type ClusterProbeDeps, createClusterProbe } from './cluster-probe.js';
+import { type Clustering, startClustering } from './clustering.js';
+import { findLostAddress } from './lost-address.js';
+import { type StartedMaintenance, startMaintenance } from './maintenance.js';
+import { startSyslog } from './syslog.js';
+import type { Ctx } from '../../context.js';
+import { createMountCheck } from '../../dataplane/mounts/mount-check.js';
+import type { Volumes } from '../../volumes/build.js';
+import type { ClusterState } from '../cluster-state.js';
+import type { Host, PluginProcess } from '../host.js';
+import type { LongWork } from '../long-work.js';
+import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
+
+/** What the start has opened and built before the background tasks. */
+export interface BackgroundParts {
+  readonly plugin: Pick<PluginProcess, 'hostChecks' | 'service' | 'restart'>;
+  readonly host: Host;
+  readonly cluster: ClusterState;
+  readonly volumes: Volumes;
+  readonly longWork: LongWork;
+}
+
+/** The running tasks. */
+export interface Background {
+  readonly clustering: Clustering;
+  readonly maintenance: StartedMaintenance;
+}
+
+/** Starts the background tasks, which run until the signal aborts. */
+export function startBackground(ctx: Ctx, parts: BackgroundParts): Background {
+  const { plugin, host, cluster, volumes } = parts;
+  const clustering = startClustering(ctx, {
+    service: plugin.service,
+    restart: plugin.restart,
+    config: host.config,
+    engine: host.engine,
+    identity: host.identity,
+    paths: host.paths,
+    roles: host.roles,
+    shared: host.shared,
+    state: cluster.state,
+    cache: cluster.cache,
+    records: cluster.records,
+    inventory: cluster.inventory,
+    link: cluster.link,
+    liveness: cluster.liveness,
+    scheduling: volumes.scheduling,
+    store: volumes.store,
+  });
+  return { clustering, maintenance: maintainHost(ctx, parts, clustering) };
+}
+
+function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering): StartedMaintenance {
+  const { plugin, host, cluster, volumes } = parts;
+  const { config, engine, paths } = host;
+  const { restart } = plugin;
+  return startMaintenance(ctx, {
+    config,
+    engine,
+    paths,
+    hostChecks: plugin.hostChecks,
+    identity: host.identity,
+    image: host.image,
+    version: host.version,
+    roles: host.roles,
+    repairs: host.repairs,
+    shared: { ...host.shared, state: cluster.state },
+    cache: cluster.cache,
+    liveness: cluster.liveness,
+    linkRecord: cluster.linkRecord,
+    boot: cluster.boot,
+    isAlone: cluster.isAlone,
+    duplicate: cluster.duplicate,
+    upkeep: volumes.upkeep,
+    waiting: volumes.waiting,
+    autogrow: volumes.autogrow,
+    use: volumes.use,
+    spaces: volumes.spaces,
+    pools: volumes.pools,
+    ceph: volumes.ceph,
+    trash: volumes.trash,
+    summaries: parts.longWork.snapshots.summaries,
+    relieveLostHosts: parts.longWork.relieveLostHosts,
+    hasSharedPools: () => cluster.records.cephPools.all().length > 0,
+    moveRemains: parts.longWork.moves.remains,
+    backups: () => backupHealthOfAll(cluster.records),
+    probeCluster: createClusterProbe(ctx, probeDepsOf(parts, clustering)),
+    protection: parts.longWork.protection,
+    ownEvents: parts.longWork.events,
+    hidden: volumes.hidden,
+    scheduler: volumes.scheduler,
+    findOrphanedItems: volumes.findOrphanedItems,
+    problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
+    lostVolumes: () => volumes.service.lostVolumes(),
+    clustering,
+    disks: parts.longWork.failover.disks,
+    takeovers: parts.longWork.takeovers,
+    syslog: startSyslog(ctx, { config, engine, paths }),
+    seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.fileSystems, restart }),
+  });
+}
+
+function probeDepsOf({ host, cluster, volumes }: BackgroundParts, clustering: Clustering): ClusterProbeDeps {
+  return {
+    view: createClusterView({
+      node: host.identity.node,
+      state: cluster.state,
+      cache: cluster.cache,
+      liveness: cluster.liveness,
+      etcd: host.shared.location,
+      formation: clustering.view,
+    }),
+    cephPools: volumes.cephPools,
+    volumes: volumes.service,
+    nameOf: (node) => cluster.records.nodeName(node),
+  };
+}
+
+/** Returns the problems that concern no single volume. Among the names of volumes, the empty one stands for this host. */
+function hostProblem({ host, cluster, volumes }: BackgroundParts): Readonly<Record<string, string>> {
+  const { config, identity, shared } = host;
+  const { cache, duplicate } = cluster;
+  const lostAddress = findLostAddress({ config, identity, shared, cache, duplicate });
+  const problems = [lostAddress, volumes.hidden.summary()].filter((one) => one !== null);
+  return problems.length === 0 ? {} : { '': problems.join('. Also, ') };
+}

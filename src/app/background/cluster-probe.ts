@@ -1,0 +1,60 @@
+/** Asks etcd and Ceph what the metrics need. Only a scrape causes a question, and it gets its answer even if they are down. */
+import type { ClusterView } from '../../admin/cluster-view.js';
+import type { Ctx } from '../../context.js';
+import { reuseFor } from '../../lib/reuse.js';
+import { sleep } from '../../lib/sleep.js';
+import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
+import type { CephPools } from '../../volumes/pools/ceph-pools.js';
+import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
+
+/** The sources of the facts. `docker openebs status` has the same ones. */
+export interface ClusterProbeDeps {
+  readonly view: ClusterView;
+  readonly cephPools: Pick<CephPools, 'checkAllHere'>;
+  readonly volumes: Pick<LocalVolumeService, 'inspectAll'>;
+  readonly nameOf: (node: string) => string;
+}
+
+/** Prometheus waits 10 s by default. */
+const WAIT_MS = 4000;
+const ETCD_REUSE_MS = 5000;
+/** Each check of a pool runs four programs. */
+const CEPH_REUSE_MS = 30_000;
+
+/** Returns the function that a scrape calls. */
+export function createClusterProbe(ctx: Ctx, deps: ClusterProbeDeps): () => Promise<ClusterFacts> {
+  const { cephPools, nameOf, view, volumes } = deps;
+  const askCluster = latestAnswer(ctx, ETCD_REUSE_MS, () => view.cluster(ctx));
+  const askNodes = latestAnswer(ctx, ETCD_REUSE_MS, () => view.nodes(ctx));
+  const askCeph = latestAnswer(ctx, CEPH_REUSE_MS, () => cephPools.checkAllHere());
+  return async () => {
+    const [cluster, nodes, ceph] = await Promise.all([askCluster(), askNodes(), askCeph()]);
+    const known = nodes?.nodes.filter(({ state }) => state !== 'unknown') ?? [];
+    return {
+      isStateUsable: cluster?.etcd.usable,
+      members: cluster?.formation?.members ?? [],
+      hosts: Object.fromEntries(
+        known.map(({ id, state, isStopped }) => [nameOf(id), state === 'alive' && isStopped !== true]),
+      ),
+      volumes: Object.fromEntries(
+        volumes.inspectAll().map(({ name, status }) => [name, status.state ?? 'unknown']),
+      ),
+      ceph: ceph ?? {},
+    };
+  };
+}
+
+/** If an answer is late, the caller gets the previous one, and the next caller gets the late one. */
+function latestAnswer<T>({ log }: Ctx, reuseMs: number, ask: () => Promise<T>): () => Promise<T | undefined> {
+  let latest: T | undefined;
+  const refresh = reuseFor(reuseMs, async () => {
+    latest = await ask().catch((err: unknown) => {
+      log.warn({ err }, 'cannot collect some metrics of the cluster');
+      return undefined;
+    });
+  });
+  return async () => {
+    await Promise.race([refresh(), sleep(WAIT_MS)]);
+    return latest;
+  };
+}

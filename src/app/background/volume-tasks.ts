@@ -1,0 +1,224 @@
+/** The regular tasks for the volumes of this host. They work from the record cache, so they continue while etcd is unavailable. */
+import type { Ctx } from '../../context.js';
+import type { CephClient } from '../../dataplane/pools/ceph/client/client.js';
+import { keepOwnedByRoot } from '../../dataplane/directories.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import {
+  createForgottenWatch,
+  findOlderRoles,
+  type OlderRole,
+  removeLeftoverContainers,
+} from '../../dataplane/roles/role-checks.js';
+import type { RoleContainers } from '../../dataplane/roles/role-container.js';
+import type { Engine } from '../../docker/engine.js';
+import { isAborted, sleep } from '../../lib/sleep.js';
+import type { MoveRemains } from '../../services/moves/remains.js';
+import type { Scheduler } from '../../cluster/scheduler/scheduler.js';
+import type { Summaries } from '../../services/snapshots/summaries.js';
+import type { RecordCache } from '../../cluster/state/record-cache.js';
+import type { PoolService } from '../../volumes/pools/pool-service.js';
+import type { Autogrow } from '../../volumes/space/autogrow.js';
+import type { VolumeUse } from '../../volumes/space/volume-use.js';
+import type { Trash } from '../../volumes/trash/trash.js';
+import type { HiddenVolumes } from '../../volumes/upkeep/hidden-volumes.js';
+import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
+import type { Upkeep } from '../../volumes/upkeep/upkeep.js';
+import type { WaitingContainers } from '../../volumes/waiting/waiting-containers.js';
+import { type Intervals, type Pace, untilDue } from './pace.js';
+import type { Reporter } from './reporter.js';
+import type { Task, TaskResults } from './task-results.js';
+
+/** The parts that the tasks work on. */
+export interface VolumeTasksDeps {
+  /** The image of this version of the plugin. */
+  readonly image: string;
+  readonly engine: Pick<Engine, 'answers' | 'cephImage' | 'ownContainers' | 'removeOrphanedContainers'>;
+  readonly paths: HostPaths;
+  readonly cache: Pick<RecordCache, 'current' | 'synced'>;
+  readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
+  readonly upkeep: Upkeep;
+  readonly waiting: Pick<WaitingContainers, 'check'>;
+  readonly autogrow: Pick<Autogrow, 'check'>;
+  readonly use: Pick<VolumeUse, 'measure'>;
+  readonly pools: Pick<PoolService, 'maintain'>;
+  readonly ceph: Pick<CephClient, 'maintain'>;
+  readonly trash: Pick<Trash, 'tidy'>;
+  readonly summaries: Pick<Summaries, 'check'>;
+  readonly moveRemains: Pick<MoveRemains, 'tidy'>;
+  readonly hasSharedPools: () => boolean;
+  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
+  readonly hidden: Pick<HiddenVolumes, 'find'>;
+  readonly scheduler: Pick<Scheduler, 'check'>;
+  readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
+}
+
+/** When the tasks run, and where their results go. */
+export interface VolumeTasksOptions {
+  readonly pace: Pace;
+  readonly isIdle: () => boolean;
+  readonly results: TaskResults;
+  readonly reporter: Pick<Reporter, 'hearsEvents' | 'reportVolumes'>;
+}
+
+const never = () => false;
+
+/** Runs the checks, repairs and searches, and keeps what the searches have found. */
+export class VolumeTasks {
+  /** Data and containers that belong to no volume. */
+  orphanedItems: readonly OrphanedItem[] = [];
+  /** Containers that still use the image of another version of the plugin, because their volumes are in use. */
+  olderRoles: readonly OlderRole[] = [];
+  readonly #ctx: Ctx;
+  readonly #deps: VolumeTasksDeps;
+  readonly #options: VolumeTasksOptions;
+
+  constructor(ctx: Ctx, deps: VolumeTasksDeps, options: VolumeTasksOptions) {
+    this.#ctx = ctx;
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Runs until the signal aborts. */
+  async run(): Promise<void> {
+    const ctx = this.#ctx;
+    const { cache, moveRemains, upkeep } = this.#deps;
+    const { isIdle, pace } = this.#options;
+    let hasEngineStarted = false;
+    upkeep.follow(ctx, () => hasEngineStarted);
+    void cache.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
+    void cache.synced.then(() => moveRemains.tidy(ctx)).catch(() => undefined);
+    this.#startChecks();
+    await sleep(pace.engineStartMs, ctx.signal);
+    hasEngineStarted = true;
+    await Promise.all([
+      this.#repeat(pace.repairs, never, this.#retries()),
+      this.#repeat(pace.repairs, isIdle, this.#repairs()),
+      this.#repeat(pace.repairs, isIdle, this.#sharedRepairs()),
+      this.#repeat(pace.searches, isIdle, this.#searches()),
+    ]);
+  }
+
+  #startChecks(): void {
+    const ctx = this.#ctx;
+    const { upkeep, waiting } = this.#deps;
+    const { isIdle, pace } = this.#options;
+    // The writes of another host are no change on this one.
+    const isUnused = () => isIdle() && !upkeep.isServing();
+    void this.#startEach(pace.checks, isIdle, () => this.#checkDevices());
+    void this.#startEach(pace.checks, isUnused, () => upkeep.checkBackingFiles(ctx));
+    void this.#startEach(pace.measurements, isIdle, () => this.#measure());
+    // This check answers from memory while no container waits.
+    void this.#startEach(pace.checks, never, () => waiting.check(ctx));
+  }
+
+  async #checkDevices(): Promise<void> {
+    const { upkeep } = this.#deps;
+    // Without Docker's events, anything may have happened.
+    if (!this.#options.reporter.hearsEvents()) upkeep.changes.noteAll();
+    await upkeep.unmountStoppingDevices(this.#ctx);
+  }
+
+  async #measure(): Promise<void> {
+    const { autogrow, upkeep, use } = this.#deps;
+    const { isIdle, reporter } = this.#options;
+    for (const name of await use.measure(this.#ctx)) upkeep.changes.note(name);
+    // A mount on another host can name the problem only if it learns of it before its time is over.
+    if (!isIdle()) reporter.reportVolumes();
+    for (const name of await autogrow.check(this.#ctx)) upkeep.followGrowth(name);
+  }
+
+  /** These tasks are as frequent on an idle host: a step that has failed, or a container that hangs, causes no event. */
+  #retries(): Task[] {
+    const { scheduler, upkeep } = this.#deps;
+    return [
+      // Each volume has a time limit of its own.
+      { name: 'volumes', run: () => upkeep.reconcile(this.#ctx, 'changed') },
+      { name: 'lostHosts', run: (ctx) => this.#relieveLostHosts(ctx) },
+      { name: 'scheduler', run: (ctx) => scheduler.check(ctx) },
+    ];
+  }
+
+  async #relieveLostHosts(ctx: Ctx): Promise<void> {
+    const { relieveLostHosts, upkeep } = this.#deps;
+    for (const name of await relieveLostHosts(ctx)) upkeep.changes.note(name);
+  }
+
+  /** These have a loop of their own, because they wait for a shared pool that is down. */
+  #sharedRepairs(): Task[] {
+    const { hasSharedPools, trash } = this.#deps;
+    return [{ name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) }];
+  }
+
+  #repairs(): Task[] {
+    const { ceph, pools, summaries, trash, upkeep } = this.#deps;
+    return [
+      { name: 'pools', run: (ctx) => pools.maintain(ctx) },
+      { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
+      { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
+      { name: 'trash', run: (ctx) => trash.tidy(ctx, 'host') },
+      { name: 'snapshots', run: (ctx) => summaries.check(ctx) },
+    ];
+  }
+
+  #searches(): Task[] {
+    const { engine, hidden, moveRemains, paths, roles, upkeep } = this.#deps;
+    const findForgotten = createForgottenWatch({
+      engine,
+      roles: {
+        list: () => roles.list(),
+        observe: (ctx, name) => roles.observe(ctx, name),
+        noteForgotten(names) {
+          roles.noteForgotten(names);
+          if (names.length > 0) upkeep.changes.noteAll();
+        },
+      },
+    });
+    return [
+      { name: 'owners', run: (ctx) => keepOwnedByRoot(ctx, paths) },
+      { name: 'containers', run: findForgotten },
+      { name: 'hidden', run: (ctx) => hidden.find(ctx) },
+      { name: 'moves', run: (ctx) => moveRemains.tidy(ctx) },
+      { name: 'orphanedItems', run: (ctx) => this.#findOrphanedItems(ctx) },
+      { name: 'leftovers', run: (ctx) => removeLeftoverContainers(ctx, engine, paths) },
+      { name: 'older', run: (ctx) => this.#findOlderRoles(ctx) },
+    ];
+  }
+
+  async #findOrphanedItems(ctx: Ctx): Promise<void> {
+    // Until the cache is synchronized, etcd may have records that the cache does not know.
+    if (!this.#deps.cache.current) return;
+    const known = new Set(this.orphanedItems.map(({ what }) => what));
+    this.orphanedItems = await this.#deps.findOrphanedItems(ctx);
+    for (const item of this.orphanedItems.filter(({ what }) => !known.has(what)))
+      ctx.log.warn(item, 'found data or a container that has no volume record');
+  }
+
+  async #findOlderRoles(ctx: Ctx): Promise<void> {
+    const { engine, image, roles } = this.#deps;
+    this.olderRoles = await findOlderRoles(ctx, roles, image, engine.cephImage.reference);
+  }
+
+  /** Runs the tasks one after the other, now and whenever they are due. */
+  async #repeat(intervals: Intervals, isIdle: () => boolean, tasks: readonly Task[]): Promise<void> {
+    const { signal } = this.#ctx;
+    while (!signal.aborted) {
+      for (const task of tasks) {
+        // A failure counts as a change, so that the retry comes after the fast interval.
+        if (!(await this.#options.results.attempt(task))) this.#deps.upkeep.changes.note();
+      }
+      await untilDue(intervals, isIdle, signal);
+    }
+  }
+
+  /** Starts the check whenever it is due, even if the last one still waits for a disk: this one may find a problem of another disk. */
+  async #startEach(intervals: Intervals, isIdle: () => boolean, check: () => Promise<void>): Promise<void> {
+    const { log, signal } = this.#ctx;
+    while (!signal.aborted) {
+      await untilDue(intervals, isIdle, signal);
+      if (isAborted(signal)) return;
+      check().catch((err: unknown) => {
+        log.warn({ err }, 'a regular check of the volumes has failed: repeating it');
+      });
+    }
+  }
+}

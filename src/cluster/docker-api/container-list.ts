@@ -1,0 +1,192 @@
+/** `docker ps` for all hosts. An engine only knows its own list, so this file evaluates all that compares containers with each other. */
+import type { EngineHost } from '../engines/engines.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { isOwnContainer } from '../../lib/container-labels.js';
+import type { HttpAnswer } from '../../lib/http-call.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { type EngineClient, PATIENCE_MS } from './engine-client.js';
+import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
+import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
+import { type Lookup, type Place, placeholderId } from './lookup.js';
+import { type ApiRequest, isDockerCommand } from './request.js';
+
+/** What is needed to list the containers of all hosts. */
+export interface ContainerListDeps {
+  readonly client: EngineClient;
+  readonly lookup: Pick<Lookup, 'find' | 'remember'>;
+}
+
+/**
+ * Answers `docker ps` with the containers of all hosts, the newest first. It leaves out the plugin's own, because `docker rm
+ * -f $(docker ps -aq)` would otherwise stop the volumes and etcd on all hosts at once.
+ */
+export async function listContainers(
+  ctx: Ctx,
+  deps: ContainerListDeps,
+  request: ApiRequest,
+): Promise<HttpAnswer> {
+  const { client, lookup } = deps;
+  const { query, version } = request;
+  const period = await periodOf(ctx, deps, filtersIn(query));
+  // The engine has the usual error for a container that does not exist.
+  if (!period)
+    return client.ask(ctx, client.own(), { path: `/containers/json?${query.toString()}`, version });
+  const answers = await askForLists(ctx, client, request);
+  const refusal = refusalIn(answers);
+  if (refusal) return refusal;
+  const listed = listedIn(answers);
+  for (const { host, object } of listed) lookup.remember(asText(object['Id']), host);
+  const all = listed.filter(({ object }) => !isOwnContainer(object));
+  const shownName = namesOf(all, containerName);
+  const selected = await select(ctx, client, all, { ...period, limit: limitIn(query) });
+  // Programs ask for details of each container that they get.
+  const isForPeople = isDockerCommand(request) && !query.has('filters');
+  return answerWith([
+    ...selected.map((one) => show(one, shownName(one))),
+    ...(isForPeople ? missingIn(answers).map(({ host }) => placeholder(host)) : []),
+  ]);
+}
+
+function limitIn(query: URLSearchParams): number {
+  const limit = Number(query.get('limit'));
+  return limit > 0 ? limit : Infinity;
+}
+
+async function askForLists(ctx: Ctx, client: EngineClient, { query, version }: ApiRequest) {
+  const filters = filtersIn(query);
+  const ancestor = await withImageIds(ctx, client, filters['ancestor'] ?? []);
+  const common = withFilters(query, { ancestor, before: [], since: [] });
+  if (limitIn(query) < Infinity) {
+    // An engine would count the plugin's containers too. A limit includes stopped containers.
+    common.delete('limit');
+    common.set('all', '1');
+  }
+  const hosts = client.hosts().filter((host) => filtersFor(host, filters) !== null);
+  const requestFor = (host: EngineHost) => ({
+    path: `/containers/json?${withFilters(common, filtersFor(host, filters) ?? {}).toString()}`,
+    version,
+  });
+  return client.askAll(ctx, requestFor, { hosts });
+}
+
+/** Another host can have the same image under another name, or under none. */
+async function withImageIds(ctx: Ctx, client: EngineClient, images: readonly string[]): Promise<string[]> {
+  const ids = images.map(async (image) => {
+    const request = { path: `/images/${encodeURI(image)}/json`, version: '' };
+    return asText(asObject(parseJson((await client.ask(ctx, client.own(), request)).text))['Id']);
+  });
+  return [...images, ...(await Promise.all(ids)).filter((id) => id !== '')];
+}
+
+/** Removes what no engine knows: the label with the host, and the host in `web@node-2`. Null if nothing on this host can match. */
+function filtersFor({ name: host }: EngineHost, filters: Filters): Filters | null {
+  const labels = labelFiltersFor(host, filters);
+  if (labels === null) return null;
+  const changes: Record<string, readonly string[] | undefined> = { ...labels };
+  for (const filter of ['name', 'network', 'volume']) {
+    const values = filters[filter] ?? [];
+    const here = values.flatMap((value) => {
+      const [, name = value, named = host] = /^([^/]+)@([\w.-]+)$/.exec(value) ?? [];
+      return named === host ? [name] : [];
+    });
+    if (here.length === 0 && values.length > 0) return null;
+    changes[filter] = here;
+  }
+  return changes;
+}
+
+/** The filters `since` and `before`, in seconds since 1970. */
+interface Period {
+  readonly since: number;
+  readonly before: number;
+}
+
+/** Converts the filters `since` and `before` to times. Returns null if one names a container that does not exist. */
+async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Promise<Period | null> {
+  const timesOf = (references: readonly string[] = []) =>
+    Promise.all(
+      references.map(async (reference) => {
+        const place = await deps.lookup.find(ctx, { collection: 'containers', reference });
+        return creationTime(ctx, deps.client, place);
+      }),
+    );
+  const since = Math.max(...(await timesOf(filters['since'])));
+  const before = Math.min(...(await timesOf(filters['before'])));
+  return Number.isNaN(since) || Number.isNaN(before) ? null : { since, before };
+}
+
+/** In seconds, with the fraction that a list lacks. NaN if there is no such container. */
+async function creationTime(ctx: Ctx, client: EngineClient, { host, name }: Place): Promise<number> {
+  const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
+  const created = asText(asObject(parseJson((await client.ask(ctx, host, request)).text))['Created']);
+  const [fraction = ''] = /\.\d+/.exec(created) ?? [];
+  return Date.parse(created.replace(fraction, '')) / 1000 + Number(fraction);
+}
+
+interface Selection extends Period {
+  readonly limit: number;
+}
+
+/** Newest first. Inspects the containers of those seconds in which the order decides the result. */
+async function select(
+  ctx: Ctx,
+  client: EngineClient,
+  all: readonly Listed[],
+  { before, limit, since }: Selection,
+): Promise<Listed[]> {
+  const bySecond = Map.groupBy(all, ({ object }) => Number(object['Created'] ?? 0));
+  const selected: Listed[] = [];
+  for (const [second, group] of [...bySecond].toSorted(([one], [other]) => other - one)) {
+    if (selected.length >= limit) break;
+    const isAtBound = [since, before].map(Math.floor).includes(second);
+    const isMixed = limit < Infinity && new Set(group.map(({ host }) => host.node)).size > 1;
+    const timed =
+      isAtBound || isMixed ? await withTimes(ctx, client, group) : group.map((one) => ({ one, at: second }));
+    selected.push(...timed.filter(({ at }) => at > since && at < before).map(({ one }) => one));
+  }
+  return selected.slice(0, limit);
+}
+
+/** Newest first. A container that is gone, or whose host does not answer, keeps the time of the list. */
+async function withTimes(ctx: Ctx, client: EngineClient, group: readonly Listed[]) {
+  const limited = withDeadline(ctx, PATIENCE_MS);
+  const timed = group.map(async (one) => {
+    const place = { host: one.host, name: asText(one.object['Id']) };
+    const exact = await creationTime(limited, client, place).catch(() => NaN);
+    return { one, at: exact || Number(one.object['Created'] ?? 0) };
+  });
+  return (await Promise.all(timed)).toSorted((one, other) => other.at - one.at);
+}
+
+/** A container also has the names of links to it, which contain a second slash. */
+const containerName = ({ Names }: JsonObject) =>
+  (Array.isArray(Names) ? Names.map(String) : []).find((name) => name.lastIndexOf('/') === 0) ?? '';
+
+function show({ host, object }: Listed, shownName: string): JsonObject {
+  const name = containerName(object);
+  const names = Array.isArray(object['Names']) ? object['Names'].map(String) : [];
+  return {
+    ...object,
+    Names: names.map((other) => (other === name ? shownName : other)),
+    Labels: { ...asObject(object['Labels']), [HOST_LABEL]: host.name },
+  };
+}
+
+/** A line of `docker ps` that stands for all containers of a host that does not answer. */
+function placeholder({ name, node }: EngineHost): JsonObject {
+  return {
+    Id: placeholderId({ node }),
+    Names: [`/@${name}`],
+    Image: '-',
+    ImageID: '',
+    Command: '-',
+    Created: Math.round(Date.now() / 1000),
+    Ports: [],
+    Labels: { [HOST_LABEL]: name },
+    Mounts: [],
+    State: 'dead',
+    Status: 'Host does not answer',
+    HostConfig: {},
+    NetworkSettings: { Networks: {} },
+  };
+}

@@ -1,0 +1,53 @@
+/** Keeps the Docker contexts up to date when hosts join or leave, in the folders for which `docker openebs` has asked. */
+import { readFile } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import { CONTEXTS, planContexts } from '../../lib/docker-contexts.js';
+import { unlessMissing } from '../../lib/files.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { retryUntilDone } from '../../lib/retry.js';
+import type { HostFiles } from './host-files.js';
+
+/** What is needed to keep the Docker contexts up to date. */
+export interface ContextFollowerDeps {
+  /** All paths are those of this host. */
+  readonly files: Pick<HostFiles, 'hasDirectory' | 'read' | 'write'>;
+  /** The file that lists the folders, as the plugin sees it. */
+  readonly list: string;
+  /** Directory of the plugin's sockets on the host. */
+  readonly sockets: string;
+}
+
+/** Returns a function for the names of all hosts. It can be called often: it only acts when they have changed. */
+export function createContextFollower(
+  ctx: Ctx,
+  deps: ContextFollowerDeps,
+): (hosts: readonly string[]) => void {
+  const turns = new KeyedMutex();
+  let known: readonly string[] = [];
+  const update = () => retryUntilDone(ctx, 'update the Docker contexts', () => updateAll(ctx, deps, known));
+  return (hosts) => {
+    if (hosts.join() === known.join()) return;
+    known = hosts;
+    // Fails only when the plugin stops.
+    turns.run('', ctx.signal, update).catch(() => undefined);
+  };
+}
+
+async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly string[]): Promise<void> {
+  const { files, list, sockets } = deps;
+  const folders = (await unlessMissing(readFile(list, 'utf8')))?.split('\n') ?? [];
+  for (const folder of folders.filter((line) => line !== '').map((line) => path.join(line, CONTEXTS))) {
+    // This throws while the engine starts. Whoever has removed the folder wants no contexts there.
+    if (!(await files.hasDirectory(ctx, folder))) continue;
+    try {
+      const existing = (await files.read(ctx, folder)).map(({ content }) => content);
+      const { remove, write } = planContexts(existing, sockets, hosts);
+      // The engine cannot delete a file. For Docker, a link to nothing is no context either.
+      const entries = [...write, ...remove.map((name) => ({ name, target: 'removed' }))];
+      if (entries.length > 0) await files.write(ctx, folder, entries);
+    } catch (err) {
+      ctx.log.warn({ err, folder }, 'cannot update the Docker contexts: run "docker openebs context update"');
+    }
+  }
+}

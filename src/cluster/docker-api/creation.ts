@@ -1,0 +1,172 @@
+/** Creates containers, networks and volumes on the host where they belong. */
+import { isDeepStrictEqual } from 'node:util';
+import type { EngineHost } from '../engines/engines.js';
+import type { Ctx } from '../../context.js';
+import { isOwnDriver } from '../../docker/containers.js';
+import { AppError } from '../../errors.js';
+import type { HttpAnswer } from '../../lib/http-call.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { type ContainerSpec, projectOf } from '../../docker/container-spec.js';
+import type { FormerContainers } from './former-containers.js';
+import { withoutHosts } from './host-suffixes.js';
+import type { Brought, Images } from './images.js';
+import { chooseHost, type NewContainer, type PlacementDeps } from './placement.js';
+import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
+import { creatorOf } from './volumes.js';
+
+/** What is needed to create objects on the hosts of the cluster. */
+export interface CreationDeps extends PlacementDeps {
+  readonly formers: FormerContainers;
+  readonly images: Images;
+  /**
+   * Runs the action while no other host creates a container with this name.
+   * @throws `conflict` if one does
+   */
+  readonly reserveName: <T>(ctx: Ctx, name: string, action: () => Promise<T>) => Promise<T>;
+}
+
+/**
+ * Chooses the host for a new object, creates it there, and returns the answer of that engine.
+ * @throws if no host can have the object
+ */
+export async function createObject(
+  ctx: Ctx,
+  deps: CreationDeps,
+  request: ApiRequest,
+  body: string,
+): Promise<HttpAnswer> {
+  const { client, projects } = deps;
+  const spec = asObject(parseJson(body));
+  if (request.collection === 'containers') {
+    const name = newNameIn(request);
+    const create = () => createContainer(ctx, deps, request, { name, spec, body });
+    try {
+      return await (name === '' ? create() : deps.reserveName(ctx, name, create));
+    } finally {
+      projects.finish(projectOf(spec), spec);
+    }
+  }
+  const project = projectOf(spec);
+  if (project === '')
+    return client.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
+  const host = await projects.find(ctx, project);
+  const answer = await client.ask(ctx, host ?? client.own(), toEngine(request, body));
+  // Whoever creates a volume by hand may fill it before the project starts, so it must not be replaced by an empty one.
+  const isByHand = request.collection === 'volumes' && isDockerCommand(request);
+  if (host === null && !isByHand) projects.noteNew(project, { collection: request.collection, body }, answer);
+  return answer;
+}
+
+/** Updaters send the name as the inspection has it: with a slash. */
+const newNameIn = ({ query }: ApiRequest) => (query.get('name') ?? '').replace(/^\//, '');
+
+function toEngine({ collection, query, version }: ApiRequest, body: string) {
+  return { method: 'POST', path: `/${collection}/create?${query.toString()}`, version, body };
+}
+
+/** A volume or network that exists on another host must not be created a second time here. */
+async function hostFor(
+  ctx: Ctx,
+  { client, lookup }: CreationDeps,
+  { collection }: ApiRequest,
+  spec: JsonObject,
+): Promise<EngineHost> {
+  const [reference, driver] = [asText(spec['Name']), asText(spec['Driver'])];
+  if (reference === '') return client.own();
+  if (collection === 'volumes' && isOwnDriver(driver)) return creatorOf(ctx, client, reference);
+  const [host] = await lookup.hostsWith(ctx, { collection, reference });
+  return host ?? client.own();
+}
+
+interface Creation extends Pick<NewContainer, 'name' | 'spec'> {
+  readonly body: string;
+}
+
+async function createContainer(
+  ctx: Ctx,
+  deps: CreationDeps,
+  request: ApiRequest,
+  { name, spec, body }: Creation,
+): Promise<HttpAnswer> {
+  const { client, images, lookup } = deps;
+  const { host, keepsName = false } = await chooseHost(ctx, deps, {
+    name,
+    spec,
+    isByCompose: isCompose(request),
+  });
+  if (name !== '' && !keepsName) await rejectTaken(ctx, deps, name, host);
+  const image = await images.bring(ctx, asText(spec['Image']), host, isDockerCommand(request));
+  const wanted = withImage(withoutHosts(spec), image);
+  // Numbers in the body can be too long for JavaScript, so it is only changed if necessary.
+  const sent = isDeepStrictEqual(wanted, spec) ? body : JSON.stringify(wanted);
+  const answer = await client.ask(ctx, host, toEngine(request, sent));
+  if (answer.status !== 201) return answer;
+  const created = asObject(parseJson(answer.text));
+  lookup.noteCreated({ id: asText(created['Id']), name, project: projectOf(spec) }, host);
+  if (!image.kept) return answer;
+  const Warnings = [created['Warnings'] ?? [], image.kept.warning].flat();
+  return { ...answer, text: JSON.stringify({ ...created, Warnings }) };
+}
+
+/**
+ * Compose notes which image it expects a container to have, and replaces the container if this host has another one. Compose 1 has
+ * no label for it: the image is part of the hash.
+ */
+const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
+
+/** If the container gets another image than Compose expects, Compose must know: otherwise it would skip a later rollback. */
+function withImage(spec: ContainerSpec, { kept, name }: Brought): ContainerSpec {
+  const labels = asObject(spec['Labels']);
+  const label = IMAGE_LABELS.find((one) => one in labels);
+  if (!kept || label === undefined) return { ...spec, Image: name };
+  return { ...spec, Image: name, Labels: { ...labels, [label]: kept.id } };
+}
+
+/** Renames a container. The new name must be free on all hosts, unless the container gets its own back. */
+export async function renameContainer(
+  ctx: Ctx,
+  deps: CreationDeps,
+  request: ApiRequest,
+): Promise<HttpAnswer> {
+  const { client, formers, lookup } = deps;
+  const { name: reference, version } = request;
+  const name = newNameIn(request);
+  const place = await lookup.find(ctx, { collection: 'containers', reference });
+  const { host } = place;
+  const path = `/containers/${encodeURIComponent(place.name)}/rename?name=${encodeURIComponent(name)}`;
+  return deps.reserveName(ctx, name, async () => {
+    const spec = await formers.note(ctx, place);
+    if (!spec || !(await formers.hadName(ctx, { host, name }, spec)))
+      await rejectTaken(ctx, deps, name, host);
+    return client.ask(ctx, host, { method: 'POST', path, version });
+  });
+}
+
+/** Rejects a name that a container on another host has, as each engine does for its own. `host` checks its own containers. */
+async function rejectTaken(
+  ctx: Ctx,
+  { client, lookup }: CreationDeps,
+  name: string,
+  host: EngineHost,
+): Promise<void> {
+  const others = client.hosts().filter(({ node }) => node !== host.node);
+  const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
+  const { found, missing } = await client.askAll(ctx, request, { hosts: others });
+  for (const answer of found) {
+    const { Id, Name } = asObject(parseJson(answer.text));
+    if (Name === `/${name}`) throw takenError(name, asText(Id), answer.host);
+  }
+  for (const one of missing) {
+    const container = (await lookup.lastSeen(ctx, one.host)).containers.find(
+      (listed) => listed.name === name,
+    );
+    if (container) throw takenError(name, container.id, one.host);
+  }
+}
+
+function takenError(name: string, id: string, { name: host }: EngineHost): AppError {
+  const text =
+    `Conflict. The container name "/${name}" is already in use by container "${id}" on host ${host}. You have to remove (or rename) ` +
+    'that container to be able to reuse that name.';
+  return new AppError('conflict', text);
+}

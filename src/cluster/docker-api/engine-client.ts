@@ -1,0 +1,244 @@
+/** Sends this plugin's own requests to the Docker engines of the cluster. */
+import { Agent, type IncomingMessage, request as send } from 'node:http';
+import type { Duplex, Readable } from 'node:stream';
+import type { EngineHost, Engines, Hosts } from '../engines/engines.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
+import { type ApiVersions, closestVersion } from '../../lib/engine-api.js';
+import { callHttp, type HttpAnswer, openHttp } from '../../lib/http-call.js';
+import { parseJson } from '../../lib/json.js';
+import { unlessAborted } from '../../lib/sleep.js';
+
+/** What the client needs to reach the engines of the cluster. */
+export interface EngineClientDeps {
+  readonly engines: Pick<Engines, 'hosts' | 'open'>;
+  /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
+  readonly unavailableMs: (node: string) => number | null;
+  /** How long a host with a heartbeat may take to connect, or to answer a patient call, in milliseconds. Default: 10 s. */
+  readonly busyMs?: number;
+}
+
+/** A request to the Docker engine of one host. */
+export interface EngineRequest {
+  readonly method?: string;
+  /** With the query, without the version. */
+  readonly path: string;
+  /** The version of the API that the client of the cluster speaks; empty: the engine's newest one. */
+  readonly version: string;
+  readonly body?: string;
+}
+
+/** The answer of an engine, with its host. */
+export interface EngineAnswer extends HttpAnswer {
+  readonly host: EngineHost;
+}
+
+/** What the hosts of the cluster have answered. */
+export interface Answers {
+  readonly found: readonly EngineAnswer[];
+  /** Hosts that did not answer, and a sentence that says why. */
+  readonly missing: readonly { readonly host: EngineHost; readonly reason: string }[];
+}
+
+/** Counts a host whose engine reports an error of its own as missing: that answer does not say that it has nothing. */
+export function withoutErrors({ found, missing }: Answers): Answers {
+  const failed = found
+    .filter(({ status }) => status >= 500)
+    .map(({ host, text }) => ({ host, reason: `the engine of host ${host.name} failed: ${text.trim()}` }));
+  return { found: found.filter(({ status }) => status < 500), missing: [...missing, ...failed] };
+}
+
+/** Whom `askAll` asks, and how long it waits. */
+export interface Asking {
+  /** Default: all hosts. */
+  readonly hosts?: readonly EngineHost[];
+  /** Also wait for hosts that are busy. This is for calls that would fail without their answer. */
+  readonly isPatient?: boolean;
+}
+
+interface Silence {
+  readonly reason: string;
+  /** The call was patient. Otherwise a patient one asks again. */
+  readonly isPatient: boolean;
+  /** Other calls leave the host out until then. By the monotonic clock. */
+  readonly until: number;
+}
+
+/** No other host delays a call for longer, unless the call needs its answer. */
+export const PATIENCE_MS = 1800;
+const SIZES_MS = 60_000;
+const VERSIONS_MS = 60_000;
+/** One command consists of several calls. Only the first one waits for a host that does not answer. */
+const SILENT_MS = 5000;
+/** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */
+const MAX_ANSWER_BYTES = 32 * 2 ** 20;
+
+/** Keeps a connection to an engine open between requests. A new one to another host costs both hosts milliseconds of work. */
+class EngineAgent extends Agent {
+  readonly #open: () => Promise<Duplex>;
+
+  constructor(open: () => Promise<Duplex>) {
+    super({ keepAlive: true, maxFreeSockets: 1 });
+    this.#open = open;
+  }
+
+  override createConnection(
+    _options: unknown,
+    done: (error: Error | null, connection?: Duplex) => void,
+  ): null {
+    this.#open().then((connection) => {
+      // Otherwise it would stay half open, and the next request would fail.
+      connection.once('end', () => connection.destroy());
+      done(null, connection);
+    }, done);
+    return null;
+  }
+}
+
+/** Asks one engine or all of them, with a version of the API that each one knows. */
+export class EngineClient {
+  readonly #deps: EngineClientDeps;
+  /** By the node and its address. */
+  readonly #agents = new Map<string, EngineAgent>();
+  /** Node -> the versions that its engine speaks. */
+  readonly #versions = new Map<string, { readonly until: number; readonly found: Promise<ApiVersions> }>();
+
+  /** The hosts that did not answer, by node. */
+  readonly #silent = new Map<string, Silence>();
+  readonly #busyMs: number;
+
+  constructor(deps: EngineClientDeps) {
+    this.#deps = deps;
+    this.#busyMs = deps.busyMs ?? BACKLOG_WAIT_MS;
+  }
+
+  hosts(): Hosts {
+    return this.#deps.engines.hosts();
+  }
+
+  own(): EngineHost {
+    return this.hosts()[0];
+  }
+
+  /** How long the host has had no heartbeat, in milliseconds; 0 if it has one. */
+  unavailableMs({ node, peer }: EngineHost): number {
+    return peer === null ? 0 : (this.#deps.unavailableMs(node) ?? 0);
+  }
+
+  isUnavailable(host: EngineHost): boolean {
+    return this.unavailableMs(host) > 0;
+  }
+
+  /** The version of the API for a client that speaks `wanted`: engines of different releases may have none in common. */
+  async versionFor(ctx: Ctx, host: EngineHost, wanted: string): Promise<string> {
+    // The client has asked the engine of this host for its versions.
+    if (host.peer === null || wanted === '') return wanted;
+    let known = this.#versions.get(host.node);
+    if (!known || performance.now() >= known.until) {
+      // Other callers wait for it too, so it does not end with this one.
+      const signal = AbortSignal.timeout(this.isUnavailable(host) ? PATIENCE_MS : this.#busyMs);
+      const found = this.#send({ ...ctx, signal }, host, { path: '/version', version: '' }).then(
+        ({ text }) => (parseJson(text) ?? {}) as ApiVersions,
+      );
+      known = { until: performance.now() + VERSIONS_MS, found };
+      this.#versions.set(host.node, known);
+      found.catch(() => this.#versions.delete(host.node));
+    }
+    return closestVersion(wanted, await unlessAborted(known.found, ctx.signal));
+  }
+
+  async ask(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<EngineAnswer> {
+    const version = await this.versionFor(ctx, host, request.version);
+    return this.#send(ctx, host, { ...request, version });
+  }
+
+  /** Asks all hosts at once, and does not wait for unavailable ones. */
+  async askAll(
+    ctx: Ctx,
+    request: EngineRequest | ((host: EngineHost) => EngineRequest),
+    { hosts = this.hosts(), isPatient = false }: Asking = {},
+  ): Promise<Answers> {
+    const requestFor = typeof request === 'function' ? request : () => request;
+    // `docker ps --size` reads all files of each container.
+    const hasSizes = /[?&]size=(1|true)/.test(requestFor(this.own()).path);
+    const usualMs = isPatient ? this.#busyMs : PATIENCE_MS;
+    const patienceMs = hasSizes ? SIZES_MS : usualMs;
+    const limited = withDeadline(ctx, patienceMs);
+    const answers = await Promise.all(
+      hosts.map(async (host) => {
+        if (host.peer === null) return this.ask(ctx, host, requestFor(host));
+        if (this.isUnavailable(host)) return { host, reason: `host ${host.name} is unavailable` };
+        const silent = this.#silent.get(host.node);
+        if (silent && performance.now() < silent.until && (silent.isPatient || !isPatient))
+          return { host, reason: silent.reason };
+        try {
+          const answer = await this.ask(limited, host, requestFor(host));
+          this.#silent.delete(host.node);
+          return answer;
+        } catch (cause) {
+          const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
+          const reason = limited.signal.aborted ? late : AppError.from(cause).message;
+          if (!ctx.signal.aborted)
+            this.#silent.set(host.node, { reason, isPatient, until: performance.now() + SILENT_MS });
+          return { host, reason };
+        }
+      }),
+    );
+    return {
+      found: answers.filter((answer) => 'status' in answer),
+      missing: answers.filter((answer) => 'reason' in answer),
+    };
+  }
+
+  /** Returns the answer as soon as it begins. It can still fail. */
+  async stream(
+    ctx: Ctx,
+    host: EngineHost,
+    request: EngineRequest,
+    body?: Readable,
+  ): Promise<IncomingMessage> {
+    const version = await this.versionFor(ctx, host, request.version);
+    const options = this.#optionsOf(ctx, host, { ...request, version });
+    return unlessAborted(openHttp(send, options, body ?? request.body), ctx.signal);
+  }
+
+  async #send(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<EngineAnswer> {
+    const options = this.#optionsOf(ctx, host, request);
+    // A request that waits for its connection would notice the signal only when that is open, or has failed.
+    const call = () =>
+      unlessAborted(callHttp(send, options, { body: request.body, maxBytes: MAX_ANSWER_BYTES }), ctx.signal);
+    const answer = await call().catch((reason: unknown) => {
+      // The other side may have ended the connection that was kept, for example with a restart of its host.
+      const isKept = (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
+      if (isKept && options.method === 'GET') return call();
+      throw reason;
+    });
+    return { host, ...answer };
+  }
+
+  #optionsOf(ctx: Ctx, host: EngineHost, { method = 'GET', path, version, body }: EngineRequest) {
+    return {
+      method,
+      path: `${version === '' ? '' : `/v${version}`}${path}`,
+      ...(body !== undefined && { headers: { 'content-type': 'application/json' } }),
+      agent: this.agentOf(ctx, host),
+      signal: ctx.signal,
+    };
+  }
+
+  /** Returns what connects an HTTP client with the engine of a host. */
+  agentOf(ctx: Ctx, host: EngineHost): Agent {
+    const key = `${host.node} ${host.peer?.clientUrl ?? ''}`;
+    let agent = this.#agents.get(key);
+    if (!agent) {
+      const { engines } = this.#deps;
+      // Later callers use the connection too, so it does not end with this one.
+      agent = new EngineAgent(() =>
+        engines.open({ ...ctx, signal: AbortSignal.timeout(this.#busyMs) }, host),
+      );
+      this.#agents.set(key, agent);
+    }
+    return agent;
+  }
+}

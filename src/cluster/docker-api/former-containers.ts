@@ -1,0 +1,301 @@
+/**
+ * Remembers on which host a container was that somebody stops, renames, removes or prunes through the socket. Updaters replace a container
+ * by a new one with the same name, and the new one needs the same host: a directory with the same path is empty on all others.
+ */
+import { hash } from 'node:crypto';
+import type { EngineHost } from '../engines/engines.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { composeProjectOf, isOwnContainer } from '../../lib/container-labels.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { keys } from '../state/keys.js';
+import type { FormerContainer } from '../state/container-records.js';
+import { records } from '../state/records.js';
+import type { State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
+import { type Forecast, NO_FORECAST } from './compose-files.js';
+import {
+  type ContainerSpec,
+  pathsOf,
+  placementLabelsOf,
+  serviceOf,
+  volumesOf,
+} from '../../docker/container-spec.js';
+import type { EngineClient } from './engine-client.js';
+import { type Listed, listedIn } from './listed.js';
+import type { Place } from './lookup.js';
+
+/** What is needed to remember the hosts of former containers. */
+export interface FormerDeps {
+  readonly client: EngineClient;
+  readonly state: Pick<State, 'get' | 'transact'>;
+  /** The node that stores the data of one of our volumes; null: there is no such volume. */
+  readonly storedOn: (volume: string) => string | null;
+}
+
+/** New containers that may replace former ones. */
+export interface Successors {
+  /** Of the container. */
+  readonly name: string;
+  /** Empty if they are in none. */
+  readonly project: string;
+  readonly specs: readonly ContainerSpec[];
+  readonly forecast: Forecast;
+}
+
+/** The former container that a new one replaces. */
+export interface Predecessor {
+  readonly host: EngineHost;
+  /** They have a directory, a device or a local volume in common, so no other host will do. */
+  readonly isBound: boolean;
+  /** The new one was made from the inspection of the former one: it even has its host name. */
+  readonly isCopy: boolean;
+  /** The new container is a copy, and has the name that the former one had. */
+  readonly getsNameBack: boolean;
+  readonly wasInProject: boolean;
+  /** The labels of the new one ask for another placement. */
+  readonly hasOtherLabels: boolean;
+}
+
+const REMEMBERED_MS = 24 * 3_600_000;
+/** All names share a fixed number of records of a limited size. So nobody has to delete old ones. */
+const RECORDS = 128;
+const PER_RECORD = 32;
+const PATIENCE_MS = 2000;
+/** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
+const SHORT_ID = /^[\da-f]{12}$/;
+
+const ALL_CONTAINERS = { path: '/containers/json?all=1', version: '' };
+
+const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
+  keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
+
+/** Writes the records of former containers, and finds the predecessor of a new container in them. */
+export class FormerContainers {
+  readonly #deps: FormerDeps;
+  /** What this process has noted, by key. It also works without etcd. */
+  readonly #noted = new Map<string, readonly FormerContainer[]>();
+  readonly #writes = new KeyedMutex();
+
+  constructor(deps: FormerDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Call it before the container can lose its name. Returns what it was created with; null if it does not exist.
+   * @throws if its host does not answer
+   */
+  async note(ctx: Ctx, { host, name }: Place): Promise<ContainerSpec | null> {
+    const container = await this.#inspect(ctx, host, `/containers/${encodeURIComponent(name)}/json`);
+    if (container === null) return null;
+    await this.#remember(ctx, await this.#notesOf(ctx, host, container));
+    return specOf(container);
+  }
+
+  /**
+   * Call it before a prune.
+   * @throws if the host does not answer
+   */
+  async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
+    const answer = await this.#deps.client.ask(ctx, host, ALL_CONTAINERS);
+    const stopped = listedIn({ found: [answer] }).filter(({ object }) => object['State'] !== 'running');
+    const notes: FormerContainer[] = [];
+    for await (const { object } of this.#inspectEach(ctx, stopped.toReversed()))
+      notes.push(...(await this.#notesOf(ctx, host, object)));
+    await this.#remember(ctx, notes);
+  }
+
+  /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
+  async #notesOf(ctx: Ctx, host: EngineHost, container: JsonObject): Promise<FormerContainer[]> {
+    const project = await composeProjectOf(container, (id) => this.#inspect(ctx, host, `/images/${id}/json`));
+    const spec = specOf(container);
+    const byName: FormerContainer = {
+      project: '',
+      name: asText(container['Name']).slice(1),
+      wasInProject: project !== '',
+      node: host.node,
+      hostname: hostnameOf(spec),
+      paths: pathsOf(spec),
+      volumes: volumesOf(spec),
+      placement: placementLabelsOf(spec),
+      at: Date.now(),
+    };
+    return project === '' ? [byName] : [byName, { ...byName, project, name: serviceOf(spec) }];
+  }
+
+  /** Saves the former containers on this host and in etcd. Never rejects: a failure is only logged. */
+  async #remember(ctx: Ctx, notes: readonly FormerContainer[]): Promise<void> {
+    const limited = withDeadline(ctx, PATIENCE_MS);
+    const writes = [...Map.groupBy(notes, keyOf)].map(([key, formers]) => {
+      this.#noted.set(key, formers.reduce(withFormer, this.#noted.get(key) ?? []));
+      return this.#writes.run(key, limited.signal, () => this.#write(limited, key, formers));
+    });
+    await Promise.all(writes).catch((err: unknown) => {
+      ctx.log.warn({ err }, 'cannot tell the other hosts on which host a container was');
+    });
+  }
+
+  /** Skips the plugin's own containers, and those that are gone. */
+  async *#inspectEach(ctx: Ctx, listed: readonly Listed[]): AsyncGenerator<Listed> {
+    for (const { host, object } of listed.filter((one) => !isOwnContainer(one.object))) {
+      const container = await this.#inspect(ctx, host, `/containers/${asText(object['Id'])}/json`);
+      if (container) yield { host, object: container };
+    }
+  }
+
+  async #inspect(ctx: Ctx, host: EngineHost, path: string): Promise<JsonObject | null> {
+    const { status, text } = await this.#deps.client.ask(ctx, host, { path, version: '' });
+    return status === 200 ? asObject(parseJson(text)) : null;
+  }
+
+  async #write(ctx: Ctx, key: string, formers: readonly FormerContainer[]): Promise<void> {
+    const { state } = this.#deps;
+    for (;;) {
+      const entry = await state.get(ctx, key);
+      const before = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
+      const value = records.formerContainers.encode({
+        schema: 1,
+        containers: formers.reduce(withFormer, before),
+      });
+      const { ok } = await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] });
+      if (ok) return;
+    }
+  }
+
+  /**
+   * Finds the container that these ones replace. Null if they are new ones, even if they have the name of a former one.
+   * @throws `unavailable` for a copy with directories whose host only etcd could tell
+   */
+  async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {
+    const { name, project, specs } = successors;
+    const shared = name === '' && project === '' ? [] : await this.#readShared(ctx, keyOf(successors));
+    const noted = await this.#findNoted(ctx, successors, shared);
+    const copy = specs.find((spec) => SHORT_ID.test(hostnameOf(spec)));
+    if (!copy || noted?.isCopy === true) return noted;
+    const found = (await this.#findOriginal(ctx, successors, copy)) ?? noted;
+    if (found || shared !== null || pathsOf(copy).length === 0) return found;
+    throw new AppError(
+      'unavailable',
+      `cannot find out on which host container ${name} had its directories, because etcd does not answer: try again, ` +
+        'or use "docker --context HOST"',
+    );
+  }
+
+  /** True if a container that exists, or its original, had this name on this host. */
+  async hadName(ctx: Ctx, { host, name }: Place, spec: ContainerSpec): Promise<boolean> {
+    const successors = { name, project: '', specs: [spec], forecast: NO_FORECAST };
+    const former = await this.#findNoted(ctx, successors, await this.#readShared(ctx, keyOf(successors)));
+    return former?.getsNameBack === true && former.host.node === host.node;
+  }
+
+  /**
+   * Some updaters create the copy under a temporary name while the original still exists. The original can be a copy too, so its ID
+   * need not be its host name.
+   */
+  async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
+    const listed = listedIn(await this.#deps.client.askAll(ctx, ALL_CONTAINERS));
+    for await (const { host, object } of this.#inspectEach(ctx, listed)) {
+      if (hostnameOf(specOf(object)) !== hostnameOf(copy)) continue;
+      const notes = await this.#notesOf(ctx, host, object);
+      const former = notes.find(({ project }) => project === successors.project);
+      return former ? this.#asPredecessor(former, successors) : null;
+    }
+    return null;
+  }
+
+  async #findNoted(
+    ctx: Ctx,
+    successors: Successors,
+    shared: readonly FormerContainer[] | null,
+  ): Promise<Predecessor | null> {
+    const { name, project } = successors;
+    const found = newestFirst([...(this.#noted.get(keyOf(successors)) ?? []), ...(shared ?? [])])
+      .filter((former) => former.project === project && (project !== '' || former.name === name))
+      .flatMap((former) => this.#asPredecessor(former, successors) ?? []);
+    // Several hosts can have had this name, and an updater may have removed all before it creates the first again.
+    const isShared = project === '' && new Set(found.map(({ host }) => host.node)).size > 1;
+    const free = isShared ? await this.#withoutName(ctx, name, found) : found;
+    return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;
+  }
+
+  /** Reads one record from etcd. Returns null if etcd does not answer. */
+  async #readShared(ctx: Ctx, key: string): Promise<readonly FormerContainer[] | null> {
+    try {
+      const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key);
+      return (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
+    } catch {
+      return null;
+    }
+  }
+
+  async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
+    const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
+    const answers = await this.#deps.client.askAll(ctx, request);
+    // For a name such as "db", the engine also finds a container whose ID begins like that.
+    const taken = answers.found
+      .filter(({ text }) => asObject(parseJson(text))['Name'] === `/${name}`)
+      .map(({ host }) => host.node);
+    return found.filter(({ host }) => !taken.includes(host.node));
+  }
+
+  #asPredecessor(
+    former: FormerContainer,
+    { forecast, name, project, specs }: Successors,
+  ): Predecessor | null {
+    const { client, storedOn } = this.#deps;
+    const host = client.hosts().find(({ node }) => node === former.node);
+    const all = [...specs, ...forecast.specs];
+    const same = all.find((spec) => project === '' || serviceOf(spec) === former.name);
+    const paths = all.flatMap(pathsOf);
+    const volumes = all.flatMap(volumesOf).filter((volume) => former.volumes.includes(volume));
+    const sharesPath = former.paths.some((path) => forecast.isUncertain || paths.includes(path));
+    // With only other directories, the user means those of this host.
+    const isSame = sharesPath || (paths.length === 0 && (volumes.length > 0 || mountNothing(former, same)));
+    if (!host || !isSame) return null;
+    const isCopy = same !== undefined && isCopyOf(former, same);
+    return {
+      host,
+      isBound: sharesPath || volumes.some((volume) => storedOn(volume) === null),
+      isCopy,
+      getsNameBack: isCopy && (project !== '' || former.name === name),
+      wasInProject: former.wasInProject,
+      hasOtherLabels: all.some((spec) => asksForOtherPlacement(former, spec, spec === same)),
+    };
+  }
+}
+
+function specOf(container: JsonObject): ContainerSpec {
+  return { ...asObject(container['Config']), HostConfig: container['HostConfig'] };
+}
+
+function newestFirst(notes: readonly FormerContainer[]): FormerContainer[] {
+  return notes
+    .filter(({ at }) => Date.now() - at < REMEMBERED_MS)
+    .toSorted((one, other) => one.at - other.at)
+    .reduce(withFormer, []);
+}
+
+function mountNothing({ paths, volumes }: FormerContainer, spec: ContainerSpec | undefined): boolean {
+  return spec !== undefined && [...paths, ...volumes, ...volumesOf(spec)].length === 0;
+}
+
+const isCopyOf = ({ hostname }: FormerContainer, spec: ContainerSpec) =>
+  hostname !== '' && hostnameOf(spec) === hostname;
+
+/** @param isSame false for another service of the project */
+function asksForOtherPlacement(former: FormerContainer, spec: ContainerSpec, isSame: boolean): boolean {
+  const placement = placementLabelsOf(spec);
+  if (placement === former.placement) return false;
+  // Updaters leave out the labels that came from the image.
+  return placement !== '' || (isSame && !isCopyOf(former, spec));
+}
+
+/** Puts it first, in place of an older note of the same container. */
+function withFormer(list: readonly FormerContainer[], former: FormerContainer): FormerContainer[] {
+  const isOther = ({ name, node, project }: FormerContainer) =>
+    name !== former.name || node !== former.node || project !== former.project;
+  return [former, ...list.filter(isOther)].slice(0, PER_RECORD);
+}
+
+const hostnameOf = (spec: ContainerSpec) => asText(spec['Hostname']);

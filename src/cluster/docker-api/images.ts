@@ -1,0 +1,302 @@
+/**
+ * Copies images between the engines of the cluster, so that no registry is needed. The images of this host count, because
+ * `docker images`, builds and pulls only use this host. But an older image replaces a newer one only if the user asks for it.
+ */
+import type { ServerResponse } from 'node:http';
+import type { EngineHost } from '../engines/engines.js';
+import type { Ctx } from '../../context.js';
+import { builtAt, isSameImage, runsOn } from '../../docker/images.js';
+import { AppError } from '../../errors.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { RecentMap } from '../../lib/recent-map.js';
+import { unlessAborted } from '../../lib/sleep.js';
+import type { EngineClient } from './engine-client.js';
+import { withFilters } from './filters.js';
+import { architectureOf, type Copy, copyImage } from './image-copy.js';
+import { listedIn } from './listed.js';
+import type { ApiRequest } from './request.js';
+
+const PROGRESS_MS = 200;
+const REMEMBERED = 1000;
+/** How long a pull counts for `docker run --pull always`, which does not pull again. */
+const PULLED_MS = 10 * 60_000;
+/** `docker` pulls at once after it was told that an image is missing. */
+const OFFERED_MS = 5000;
+
+/** The events with which a host gets an image. */
+const ARRIVALS = ['load', 'pull', 'tag'];
+
+interface Offer extends Copy {
+  /** By the monotonic clock. */
+  readonly until: number;
+}
+
+interface Source {
+  readonly host: EngineHost;
+  readonly image: JsonObject;
+}
+
+interface Way {
+  readonly source: Source;
+  readonly to: EngineHost;
+}
+
+interface EventSearch {
+  /** Of the image. */
+  readonly name: string;
+  /** Milliseconds since 1970. */
+  readonly since: number;
+  readonly actions: readonly string[];
+}
+
+/** The image of a new container. */
+export interface Brought {
+  /** How the host of the container calls it. */
+  readonly name: string;
+  /** That host keeps its own image, because the one of this host may be older, or cannot run there. */
+  readonly kept?: { readonly id: string; readonly warning: string };
+}
+
+/** Makes sure that the host of a new container has its image. */
+export class Images {
+  /** Copies continue when the client that wanted them has gone: the next attempt then finds the image. */
+  readonly #ctx: Ctx;
+  readonly #client: EngineClient;
+  /** `IMAGE NODE` -> the copy that is in progress. */
+  readonly #copying = new Map<string, Promise<void>>();
+  /** `IMAGE NODE` -> a copy that a program was told to request with a pull. */
+  readonly #offers = new RecentMap<string, Offer>(REMEMBERED);
+  /** Image -> when somebody has last pulled it, by the monotonic clock. */
+  readonly #pulled = new RecentMap<string, number>(REMEMBERED);
+
+  constructor(ctx: Ctx, client: EngineClient) {
+    this.#ctx = ctx;
+    this.#client = client;
+  }
+
+  /**
+   * Gives the host of a new container the image that this host has, or else that of another host.
+   * @param showsProgress true for the command `docker`: it answers a missing image with a pull, and shows the progress of that
+   * @throws `not_found` to tell it that
+   */
+  async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<Brought> {
+    const having = await this.#hostsWith(ctx, name, to);
+    const first = sourceAmong(having, to);
+    if (first === null) return { name };
+    const there = having.find(({ host }) => host.node === to.node);
+    const architecture = await architectureOf(ctx, this.#client, to);
+    const usable = having.filter((one) => one === there || runsOn(one.image, architecture));
+    const source = sourceAmong(usable, to);
+    if (source === null) {
+      const problem = otherArchitecture(name, { source: first, to }, architecture);
+      if (!there) throw new AppError('conflict', problem);
+      return keep(name, there, problem);
+    }
+    // Tools such as Jib and Nix give all images the same time of creation.
+    if (there && createdAt(source) <= createdAt(there) && !(await this.#isChosen(ctx, name, source, there)))
+      return keep(name, there, notNewer(name, source, there));
+    return { name: await this.#copyOrOffer(ctx, name, { source, to }, showsProgress) };
+  }
+
+  /** Returns how to call the image on its new host. */
+  async #copyOrOffer(ctx: Ctx, name: string, { source, to }: Way, showsProgress: boolean): Promise<string> {
+    const image = normalize(name);
+    const tags = source.image['RepoTags'];
+    const hasTag = Array.isArray(tags) && tags.map((tag) => normalize(String(tag))).includes(image);
+    // An archive of an image has no digest, so it is only known by its ID.
+    const id = asText(source.image['Id']);
+    const copy = { image: hasTag ? image : id, from: source.host, to };
+    const pulledAt = this.#pulled.get(image) ?? -Infinity;
+    if (!showsProgress || !hasTag || performance.now() - pulledAt < PULLED_MS) {
+      await unlessAborted(this.copy(copy), ctx.signal);
+      return hasTag ? name : id;
+    }
+    this.#offers.set(`${image} ${to.node}`, { ...copy, until: performance.now() + OFFERED_MS });
+    throw new AppError(
+      'not_found',
+      `No such image: ${name} on host ${to.name}. Host ${source.host.name} has it: without --pull=never, it is copied from there`,
+    );
+  }
+
+  /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
+  async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
+    const own = this.#client.own();
+    const { status } = await this.#client.ask(ctx, own, inspectionOf(image));
+    if (status !== 404) return own;
+    return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
+  }
+
+  /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
+  async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
+    const client = this.#client;
+    const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [asText(there.image['Id'])] });
+    const used = await client.ask(ctx, there.host, {
+      path: `/containers/json?${users.toString()}`,
+      version: '',
+    });
+    const usedAt = Number(listedIn({ found: [used] })[0]?.object['Created'] ?? 0) * 1000;
+    const taggedAt = Date.parse(asText(asObject(there.image['Metadata'])['LastTagTime'])) || 0;
+    const since = Math.max(createdAt(there), taggedAt, usedAt);
+    // A load can be a copy from another host, so it does not justify an image that is known to be older.
+    const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ARRIVALS;
+    const [chosenAt, arrivedAt] = await Promise.all([
+      this.#lastEvent(ctx, here, { name, since, actions: choices }),
+      this.#lastEvent(ctx, there, { name, since, actions: ARRIVALS }),
+    ]);
+    return chosenAt > arrivedAt;
+  }
+
+  /** In nanoseconds since 1970; 0 if the engine remembers none. */
+  async #lastEvent(
+    ctx: Ctx,
+    { host, image }: Source,
+    { actions, name, since }: EventSearch,
+  ): Promise<number> {
+    // An engine would wait for a time that its own clock has not reached.
+    const info = await this.#client.ask(ctx, host, { path: '/info', version: '' });
+    const until = Date.parse(asText(asObject(parseJson(info.text))['SystemTime']));
+    if (Number.isNaN(until) || since > until) return 0;
+    const period = new URLSearchParams({
+      since: (since / 1000).toFixed(3),
+      until: (until / 1000).toFixed(3),
+    });
+    const query = withFilters(period, { type: ['image'], event: actions });
+    const { text } = await this.#client.ask(ctx, host, { path: `/events?${query.toString()}`, version: '' });
+    const times = text.split('\n').map((line) => {
+      const { Action, Actor, timeNano } = asObject(parseJson(line));
+      const { Attributes, ID } = asObject(Actor);
+      const named = asText(Action === 'pull' ? ID : asObject(Attributes)['name']);
+      const isOfImage = normalize(named) === normalize(name) || (Action === 'load' && ID === image['Id']);
+      return isOfImage && actions.includes(asText(Action)) ? Number(timeNano) : 0;
+    });
+    return Math.max(...times);
+  }
+
+  async #hostsWith(ctx: Ctx, image: string, to: EngineHost): Promise<readonly Source[]> {
+    const request = inspectionOf(image);
+    const { found: prompt } = await this.#client.askAll(ctx, request);
+    // A host that is only slow may have the image, and a copy would replace it.
+    const isSlow = !prompt.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
+    const found = isSlow ? [...prompt, await this.#client.ask(ctx, to, request)] : prompt;
+    return found
+      .filter(({ status }) => status === 200)
+      .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));
+  }
+
+  /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
+  isOffered(pull: ApiRequest): boolean {
+    return this.#offersOf(pulledImage(pull)).length > 0;
+  }
+
+  /** Remembers a pull from a registry. */
+  notePull(pull: ApiRequest): void {
+    this.#pulled.set(pulledImage(pull), performance.now());
+  }
+
+  #offersOf(image: string): [key: string, offer: Offer][] {
+    return [...this.#offers].filter(
+      ([, offer]) =>
+        offer.image === image && (offer.until > performance.now() || this.#copying.has(keyOf(offer))),
+    );
+  }
+
+  /** Answers like a pull, with the progress. An error comes in the answer, which has begun before it. */
+  async answerPull(request: ApiRequest, response: ServerResponse): Promise<void> {
+    const offers = this.#offersOf(pulledImage(request));
+    const write = (line: object) => response.writable && response.write(`${JSON.stringify(line)}\r\n`);
+    response.writeHead(200, { 'content-type': 'application/json' });
+    try {
+      // Several containers with this image can start at the same time, on different hosts.
+      for (const [key, offer] of offers) {
+        await this.#copyWithProgress(offer, write);
+        this.#offers.delete(key);
+      }
+    } catch (reason) {
+      const { message } = AppError.from(reason);
+      write({ error: message, errorDetail: { message } });
+    }
+    response.end();
+  }
+
+  async #copyWithProgress(copy: Copy, write: (line: object) => void): Promise<void> {
+    const { image: id, from, to } = copy;
+    const { text } = await this.#client.ask(this.#ctx, from, inspectionOf(id));
+    const total = Number(asObject(parseJson(text))['Size'] ?? 0);
+    write({ status: `Copying from host ${from.name} to host ${to.name}`, id });
+    let current = 0;
+    let shownAt = 0;
+    await this.copy(copy, (bytes) => {
+      current += bytes;
+      if (performance.now() - shownAt < PROGRESS_MS) return;
+      shownAt = performance.now();
+      write({ status: 'Copying', id, progressDetail: { current, total: Math.max(total, current) } });
+    });
+    write({ status: 'Copy complete', id, progressDetail: {} });
+  }
+
+  /** Several callers share one copy. */
+  copy(copy: Copy, onBytes: (bytes: number) => void = () => undefined): Promise<void> {
+    const key = keyOf(copy);
+    const copying =
+      this.#copying.get(key) ?? this.#copy(copy, onBytes).finally(() => this.#copying.delete(key));
+    this.#copying.set(key, copying);
+    return copying;
+  }
+
+  async #copy(copy: Copy, onBytes: (bytes: number) => void): Promise<void> {
+    const { image, from, to } = copy;
+    this.#ctx.log.info(
+      { image, from: from.name, to: to.name },
+      'copying an image to the host of a new container',
+    );
+    await copyImage(this.#ctx, this.#client, copy, onBytes).catch((cause: unknown) => {
+      // Clients take a conflict for one of the container's name.
+      throw new AppError('unavailable', AppError.from(cause).message, { cause });
+    });
+  }
+}
+
+/** Chooses the host from which to copy. Null if `to` has the image already, or if no host has it. */
+function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
+  const there = having.find(({ host }) => host.node === to.node);
+  const here = having.find(({ host }) => host.peer === null);
+  if (here && there) return isSameImage(here.image, there.image) ? null : here;
+  if (there) return null;
+  return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
+}
+
+function keep(name: string, { host, image }: Source, reason: string): Brought {
+  const warning = `the container gets the image ${name} of host ${host.name}, because ${reason}`;
+  return { name, kept: { id: asText(image['Id']), warning } };
+}
+
+function notNewer(name: string, here: Source, there: Source): string {
+  return (
+    `that of host ${here.host.name} ${createdAt(here) < createdAt(there) ? 'is' : 'may be'} older. ` +
+    `To use that one, run "docker tag ${name} ${name}" on host ${here.host.name}, then repeat the command`
+  );
+}
+
+function otherArchitecture(name: string, { source, to }: Way, architecture: string): string {
+  return (
+    `image ${name} on host ${source.host.name} is for ${asText(source.image['Architecture'])}, but host ${to.name} needs ${architecture}: ` +
+    `pull or build it there, with "docker --context ${to.name}"`
+  );
+}
+
+const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });
+
+const keyOf = ({ image, to }: Copy) => `${image} ${to.node}`;
+
+const createdAt = ({ image }: Source) => builtAt(image);
+
+function pulledImage({ query }: ApiRequest): string {
+  const [from, tag] = [query.get('fromImage') ?? '', query.get('tag') ?? ''];
+  return normalize(tag === '' ? from : `${from}${tag.includes(':') ? '@' : ':'}${tag}`);
+}
+
+/** `lab:latest` for `lab` and for `docker.io/library/lab`. */
+function normalize(image: string): string {
+  const short = image.replace(/^(index\.)?docker\.io\//, '').replace(/^library\//, '');
+  return /[@:][^/]*$/.test(short) ? short : `${short}:latest`;
+}

@@ -1,0 +1,316 @@
+/** Finds the host that has an object. Names are looked up as by one engine: a full ID first, then a name, then the beginning of an ID. */
+import { hash } from 'node:crypto';
+import type { EngineHost } from '../engines/engines.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import type { ListedContainer } from '../../docker/containers.js';
+import type { HostInventory, Inventory } from '../inventory/inventory.js';
+import { asObject, asText, parseJson } from '../../lib/json.js';
+import { RecentMap } from '../../lib/recent-map.js';
+import type { EngineClient } from './engine-client.js';
+
+/** What is needed to search the hosts for an object. */
+export interface LookupDeps {
+  readonly client: EngineClient;
+  readonly inventory: Pick<Inventory, 'read'>;
+}
+
+/** The object whose host is to be found. */
+export interface Search {
+  /** `containers`, `exec`, `networks` or `volumes`. */
+  readonly collection: string;
+  /** ID or name; `web@node-2` is that of one host. */
+  readonly reference: string;
+  /** Of the API; empty: the newest one of each engine. */
+  readonly version?: string;
+  /** The object will be deleted, so it has to be the right one. */
+  readonly isRemoval?: boolean;
+}
+
+/** A host and the name that the object has there. */
+export interface Place {
+  readonly host: EngineHost;
+  readonly name: string;
+}
+
+/** How well an object matches what was asked for. Lower is better. */
+const FULL_ID = 0;
+const NAME = 1;
+const BEGINNING = 2;
+
+interface Match {
+  readonly host: EngineHost;
+  readonly rank: number;
+  /** Every host has this volume: its driver says so. */
+  readonly isShared?: boolean;
+  /** False if the host is only slow. */
+  readonly isUnavailable?: boolean;
+}
+
+interface Findings {
+  readonly matches: readonly Match[];
+  /** The hosts that did not answer, and whose answer could change the result. */
+  readonly needed: readonly EngineHost[];
+}
+
+const SINGULAR: Readonly<Record<string, string>> = { containers: 'container', volumes: 'volume' };
+const REMEMBERED = 10_000;
+const NOTHING: LastSeen = { containers: [], localVolumes: [] };
+/** A host reports its new containers within this time, also when it is busy. */
+const REPORT_MS = 30_000;
+const CREATED_MS = 3_600_000;
+
+interface LastSeen extends Pick<HostInventory, 'localVolumes'> {
+  readonly containers: readonly Pick<ListedContainer, 'id' | 'name' | 'project'>[];
+}
+
+interface Created extends Pick<ListedContainer, 'id' | 'name' | 'project'> {
+  readonly node: string;
+  /** By the monotonic clock. */
+  readonly at: number;
+}
+
+/** Resolves the name or ID of an object to its host. */
+export class Lookup {
+  readonly #deps: LookupDeps;
+  /** Full ID of a container or exec -> node; null: several hosts have it, because one was copied with its containers. */
+  readonly #known = new RecentMap<string, string | null>(REMEMBERED);
+
+  #created: readonly Created[] = [];
+  /** The nodes that were asked to create an exec, the latest first. */
+  #execNodes: readonly string[] = [];
+
+  constructor(deps: LookupDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * If no host has the object, the place is this host: its engine then gives the usual answer.
+   * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is
+   */
+  async find(ctx: Ctx, search: Search): Promise<Place> {
+    const { client } = this.#deps;
+    const { collection, reference } = search;
+    const known = this.#withHost(reference) ?? this.#remembered(reference);
+    if (known) return known;
+    const matches = await this.#search(ctx, search);
+    const [best] = matches;
+    if (!best) {
+      rejectPlaceholder(reference, client.hosts());
+      return { host: client.own(), name: reference };
+    }
+    if (matches.length > 1 && !canBeAny(best, search)) throw ambiguousError(reference, matches);
+    if (best.isUnavailable === true)
+      throw unavailableError(`${SINGULAR[collection] ?? ''} ${reference}`, best.host);
+    if (best.rank === FULL_ID) this.remember(reference, best.host);
+    return { host: best.host, name: reference };
+  }
+
+  #remembered(id: string): Place | null {
+    const node = this.#known.get(id);
+    const host = this.#deps.client.hosts().find((one) => one.node === node);
+    return host ? { host, name: id } : null;
+  }
+
+  /** All hosts that have an object with this name. */
+  async hostsWith(ctx: Ctx, search: Search): Promise<readonly EngineHost[]> {
+    const named = this.#withHost(search.reference);
+    if (named) return [named.host];
+    const matches = await this.#search(ctx, search);
+    const available = matches.filter(({ isUnavailable }) => isUnavailable !== true);
+    const [lost] = matches;
+    if (lost && available.length === 0) throw unavailableError(`volume ${search.reference}`, lost.host);
+    return available.map(({ host }) => host);
+  }
+
+  /** The best matches, that of this host first. */
+  async #search(ctx: Ctx, search: Search): Promise<readonly Match[]> {
+    const { client } = this.#deps;
+    const { collection, reference, version = '' } = search;
+    const path = pathOf(search);
+    const here = await client.ask(ctx, client.own(), { path, version });
+    const own = here.status === 200 ? matchOf(collection, reference, here) : null;
+    // No other host can have a better match.
+    if (own?.isShared === true || (own?.rank === FULL_ID && this.#known.get(reference) !== null))
+      return [own];
+    const matches = [...(own ? [own] : []), ...(await this.#searchOthers(ctx, search, own))];
+    const best = Math.min(...matches.map(({ rank }) => rank));
+    return matches.filter(({ rank }) => rank === best);
+  }
+
+  /** @throws `unavailable` if a host that does not answer could change the result */
+  async #searchOthers(ctx: Ctx, search: Search, own: Match | null): Promise<readonly Match[]> {
+    const prompt = await this.#askOthers(ctx, search, own, false);
+    if (prompt.needed.length === 0) return prompt.matches;
+    // The host may only be busy, for example with the other containers of the same project.
+    const { matches, needed } = await this.#askOthers(ctx, search, own, true);
+    const [silent] = needed;
+    if (silent) throw silentError(search.reference, silent, (own ?? matches[0])?.host ?? silent);
+    return matches;
+  }
+
+  async #askOthers(ctx: Ctx, search: Search, own: Match | null, isPatient: boolean): Promise<Findings> {
+    const { client } = this.#deps;
+    const { collection, reference, version = '', isRemoval = false } = search;
+    const hosts = client.hosts().filter(({ peer }) => peer !== null);
+    const { found, missing } = await client.askAll(
+      ctx,
+      { path: pathOf(search), version },
+      { hosts, isPatient },
+    );
+    const matches = found
+      .filter(({ status }) => status === 200)
+      .map((answer) => matchOf(collection, reference, answer));
+    const lastSeen = missing.map(({ host }) => this.#matchLastSeen(ctx, host, search));
+    matches.push(...(await Promise.all(lastSeen)).filter((match) => match !== null));
+    if (collection === 'containers') return { matches, needed: [] };
+    const guessed = collection === 'exec' ? this.#guessExec(missing) : [];
+    if (guessed.length > 0) return { matches: [...matches, ...guessed], needed: [] };
+    if (isClear(own ? [own, ...matches] : matches, search)) return { matches, needed: [] };
+    const silent = missing.map(({ host }) => host);
+    return { matches, needed: silent.filter((host) => isRemoval || !client.isUnavailable(host)) };
+  }
+
+  /** Call it before a host is asked to create an exec. */
+  noteExec({ node }: EngineHost): void {
+    this.#execNodes = [node, ...this.#execNodes.filter((other) => other !== node)];
+  }
+
+  /**
+   * No inventory lists execs, but `docker exec` must also work on a host that is too slow for a search. A wrong guess does no harm,
+   * because the ID is unique. Its rank lets each real match win.
+   */
+  #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
+    const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.client.isUnavailable(host));
+    const [host] = this.#execNodes.flatMap((node) => slow.filter((one) => one.node === node));
+    return host ? [{ host, rank: BEGINNING }] : [];
+  }
+
+  /** Reads `web@node-2`. */
+  #withHost(reference: string): Place | null {
+    const at = reference.lastIndexOf('@');
+    // `@node-2` stands for a host that does not answer.
+    if (at <= 0) return null;
+    const hosts = this.#deps.client.hosts();
+    const name = reference.slice(at + 1);
+    const host = hosts.find((one) => one.name === name);
+    if (host) return { host, name: reference.slice(0, at) };
+    const names = hosts.map((one) => one.name).join(', ');
+    throw new AppError(
+      'not_found',
+      `the cluster has no host ${name} with CLUSTER_API=on; the hosts are: ${names}`,
+    );
+  }
+
+  /** Call it for each container that a client gets to know: then the next request with its ID needs no search. */
+  remember(id: string, { node }: EngineHost): void {
+    const before = this.#known.get(id);
+    this.#known.set(id, before === undefined || before === node ? node : null);
+  }
+
+  /** A container or local volume that the host had when it was last seen. */
+  async #matchLastSeen(ctx: Ctx, host: EngineHost, { collection, reference }: Search): Promise<Match | null> {
+    // If etcd does not answer, only the answers of the engines count.
+    const seen = await this.lastSeen(ctx, host).catch(() => NOTHING);
+    const objects = {
+      containers: seen.containers,
+      volumes: seen.localVolumes.map(({ name }) => ({ id: name, name })),
+    }[collection];
+    const ranks = (objects ?? []).flatMap(({ id, name }) => {
+      if (id === reference) return [FULL_ID];
+      return name === reference ? [NAME] : id.startsWith(reference) ? [BEGINNING] : [];
+    });
+    const isUnavailable = this.#deps.client.isUnavailable(host);
+    return ranks.length === 0 ? null : { host, rank: Math.min(...ranks), isUnavailable };
+  }
+
+  /**
+   * What an unavailable host had when it was last seen.
+   * @throws `unavailable` without etcd
+   */
+  async lastSeen(ctx: Ctx, host: EngineHost): Promise<LastSeen> {
+    const { client, inventory } = this.#deps;
+    const { containers, localVolumes } = (await inventory.read(ctx, host.node)) ?? NOTHING;
+    // The host may have been lost before it could report them.
+    const since = performance.now() - client.unavailableMs(host) - REPORT_MS;
+    const created = this.#created.filter(({ at, node }) => node === host.node && at > since);
+    return { containers: [...containers, ...created], localVolumes };
+  }
+
+  /** Call it for each container that was created through this socket. */
+  noteCreated(container: Pick<ListedContainer, 'id' | 'name' | 'project'>, host: EngineHost): void {
+    this.remember(container.id, host);
+    const at = performance.now();
+    this.#created = [
+      ...this.#created.filter((one) => at - one.at < CREATED_MS),
+      { ...container, node: host.node, at },
+    ];
+  }
+}
+
+/** True if the answers of further hosts would not change the result. */
+function isClear(matches: readonly Match[], { isRemoval = false }: Search): boolean {
+  return matches.some(({ rank }) => rank === FULL_ID) || (matches.length > 0 && !isRemoval);
+}
+
+function pathOf({ collection, reference }: Search): string {
+  const isJson = collection === 'containers' || collection === 'exec';
+  return `/${collection}/${encodeURIComponent(reference)}${isJson ? '/json' : ''}`;
+}
+
+function matchOf(
+  collection: string,
+  reference: string,
+  { host, text }: { readonly host: EngineHost; readonly text: string },
+): Match {
+  const { Id, ID, Name, Scope } = asObject(parseJson(text));
+  if (asText(Id ?? ID) === reference) return { host, rank: FULL_ID };
+  if (collection === 'volumes') return { host, rank: NAME, isShared: Scope === 'global' };
+  return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : BEGINNING };
+}
+
+/** Each host has a network `bridge`. To look at a volume does no harm, and Compose does so before it creates one. */
+function canBeAny({ isShared = false }: Match, { collection, isRemoval = false }: Search): boolean {
+  return isShared || (!isRemoval && (collection === 'networks' || collection === 'volumes'));
+}
+
+/** The ID of the line in `docker ps` that stands for all containers of a host that does not answer. */
+export function placeholderId({ node }: Pick<EngineHost, 'node'>): string {
+  return hash('sha256', node);
+}
+
+/** `docker ps -q` prints this number of characters. */
+const SHORT_ID = 12;
+
+function rejectPlaceholder(reference: string, hosts: readonly EngineHost[]): void {
+  const isId = (host: EngineHost) =>
+    reference.length >= SHORT_ID && placeholderId(host).startsWith(reference);
+  const host = hosts.find((one) => reference === `@${one.name}` || isId(one));
+  if (host)
+    throw new AppError(
+      'unavailable',
+      `${reference} stands for the containers of host ${host.name}, which did not answer: start or reconnect the host, then list them again`,
+    );
+}
+
+/** @param example a host that the user may mean */
+function silentError(reference: string, silent: EngineHost, example: EngineHost): AppError {
+  return new AppError(
+    'unavailable',
+    `host ${silent.name} does not answer, and may have ${reference} too: try again, or name the host of the one that you mean, for example ${reference}@${example.name}`,
+  );
+}
+
+/** The error for a name that several hosts have. It lists the names that are unambiguous. */
+export function ambiguousError(reference: string, matches: readonly Pick<Match, 'host'>[]): AppError {
+  const names = matches.map(({ host }) => `${reference}@${host.name}`).join(', ');
+  return new AppError('conflict', `several hosts have ${reference}; use one of: ${names}`);
+}
+
+/** The error for an object on a host that does not answer. */
+export function unavailableError(what: string, { name }: EngineHost): AppError {
+  return new AppError(
+    'unavailable',
+    `${what} is on host ${name}, which does not answer: start it or reconnect it. If it is lost, run "docker openebs node rm ${name}"`,
+  );
+}

@@ -1,0 +1,300 @@
+/** Where the Compose projects are. All containers of a project are on one host. */
+import { isDeepStrictEqual } from 'node:util';
+import type { EngineHost } from '../engines/engines.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { PROJECT_LABEL } from '../../docker/containers.js';
+import { AppError } from '../../errors.js';
+import type { HttpAnswer } from '../../lib/http-call.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { sleep, unlessAborted } from '../../lib/sleep.js';
+import type { Choice } from './choice.js';
+import { type Answers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
+import { unavailableError, type Lookup } from './lookup.js';
+import { findMembers } from './project-members.js';
+
+/**
+ * A network or volume that Compose has created on this host before the first container of the project. Only that container shows where
+ * the project belongs.
+ */
+interface NewObject {
+  /** `networks` or `volumes`. */
+  readonly collection: string;
+  readonly id: string;
+  readonly name: string;
+  /** Of the request that created it. */
+  readonly body: string;
+  /** By the monotonic clock. */
+  readonly at: number;
+}
+
+interface Finding {
+  readonly host: EngineHost | null;
+  /** Why a host that may have the project has not answered. */
+  readonly doubt?: string;
+}
+
+interface Choosing {
+  /** Of the containers that are being created. */
+  readonly specs: Set<JsonObject>;
+  readonly choice: Promise<Choice>;
+  /** When it began, by the monotonic clock. */
+  readonly at: number;
+}
+
+/** Whether a directory of this host has no entries. Rejects if it cannot be read. */
+export type IsEmpty = (directory: string) => Promise<boolean>;
+
+type Choose = (specs: readonly JsonObject[]) => Promise<Choice>;
+
+const TOGETHER_MS = 200;
+const CHECKED_MS = 3000;
+const REMOVAL_MS = 60_000;
+/** Compose creates the first container within this time, also on busy hosts. An older volume has another purpose, and stays where it is. */
+const NEW_MS = 600_000;
+
+/** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
+export class Projects {
+  readonly #client: EngineClient;
+  readonly #lookup: Lookup;
+  readonly #isEmpty: IsEmpty;
+  readonly #new = new Map<string, readonly NewObject[]>();
+
+  /** The choice of a host for each new project, while its first containers are being created. */
+  readonly #choices = new Map<string, Choosing>();
+
+  readonly #checks = new Map<string, Promise<void>>();
+
+  constructor(client: EngineClient, lookup: Lookup, isEmpty: IsEmpty) {
+    this.#client = client;
+    this.#lookup = lookup;
+    this.#isEmpty = isEmpty;
+  }
+
+  /**
+   * The host of a project: it has the containers, or else the local volumes or the networks. Null if there are none.
+   * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is
+   */
+  async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
+    const prompt = await this.#search(ctx, project, false);
+    const { host, doubt } = prompt.doubt === undefined ? prompt : await this.#search(ctx, project, true);
+    if (doubt === undefined) return host;
+    throw new AppError(
+      'unavailable',
+      `cannot find out on which host project ${project} is: ${doubt}; try again`,
+    );
+  }
+
+  async #search(ctx: Ctx, project: string, isPatient: boolean): Promise<Finding> {
+    const label = [`${PROJECT_LABEL}=${project}`];
+    const { found, missing } = await findMembers(ctx, this.#client, project, isPatient);
+    const host = chooseOne(project, found);
+    if (host) {
+      this.#new.delete(project);
+      return { host };
+    }
+    const reported = await this.#findInReports(ctx, project, missing);
+    if (reported) return reported;
+    // They can move while a host is waited for.
+    const newBefore = this.#newOf(project).map(({ id }) => id);
+    const [volumes, networks] = await Promise.all([
+      this.#list(ctx, '/volumes', { label, driver: ['local'] }, isPatient),
+      this.#list(ctx, '/networks', { label }, isPatient),
+    ]);
+    const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
+    if (reportedVolumes) return reportedVolumes;
+    const isOld = (id: string) => !newBefore.includes(id) && !this.isNew(project, id);
+    // Only this host has new ones. Another host's volume with the same name may have data.
+    const binding = (having: Having) =>
+      having.filter(({ host, ids }) => host.peer !== null || ids.some(isOld));
+    const rest = chooseOne(project, binding(volumes.found)) ?? chooseOne(project, binding(networks.found));
+    // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
+    const unanswered = [...missing, ...volumes.missing, ...networks.missing];
+    const slow = unanswered.find((one) => !this.#client.isUnavailable(one.host));
+    return !rest && slow ? { host: null, doubt: slow.reason } : { host: rest };
+  }
+
+  /**
+   * A doubt, if the last report of one of these hosts has the project.
+   * @throws `unavailable` if that host is
+   */
+  async #findInReports(ctx: Ctx, project: string, missing: Answers['missing']): Promise<Finding | null> {
+    for (const { host, reason } of missing) {
+      const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
+      if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
+      if (this.#client.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
+      // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
+      return { host: null, doubt: reason };
+    }
+    return null;
+  }
+
+  /**
+   * Collects the containers that Compose creates at the same time, and chooses one host for them and for those that follow. Call
+   * `finish` when the container exists or has failed.
+   */
+  async chooseOnce(project: string, spec: JsonObject, choose: Choose): Promise<Choice> {
+    let choosing = this.#choices.get(project);
+    if (!choosing) {
+      const specs = new Set<JsonObject>();
+      choosing = { specs, choice: sleep(TOGETHER_MS).then(() => choose([...specs])), at: performance.now() };
+      this.#choices.set(project, choosing);
+    }
+    choosing.specs.add(spec);
+    return choosing.choice;
+  }
+
+  /** Whether a container must wait for `chooseOnce`: the chosen host may have only a part of the networks and volumes so far. */
+  isBeginning(project: string): boolean {
+    return this.#choices.has(project);
+  }
+
+  /** Checks a project once for all containers of one `compose up`. The next command checks again if this one has failed. */
+  checkOnce(project: string, check: () => Promise<void>): Promise<void> {
+    const known = this.#checks.get(project);
+    if (known) return known;
+    const forget = () => this.#checks.delete(project);
+    const checking = check();
+    this.#checks.set(project, checking);
+    checking.then(() => setTimeout(forget, CHECKED_MS).unref(), forget);
+    return checking;
+  }
+
+  finish(project: string, spec: JsonObject): void {
+    const choosing = this.#choices.get(project);
+    choosing?.specs.delete(spec);
+    if (choosing?.specs.size === 0) this.#choices.delete(project);
+  }
+
+  async #list(ctx: Ctx, path: string, filters: object, isPatient: boolean) {
+    const query = `filters=${encodeURIComponent(JSON.stringify(filters))}`;
+    const request = { path: `${path}?${query}`, version: '' };
+    const { found, missing } = withoutErrors(await this.#client.askAll(ctx, request, { isPatient }));
+    const hosts = found.map((answer) => ({ host: answer.host, ids: idsIn(answer) }));
+    return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
+  }
+
+  /** Remembers a network or volume that was created on this host for a project without a host. */
+  noteNew(
+    project: string,
+    { collection, body }: Pick<NewObject, 'collection' | 'body'>,
+    answer: HttpAnswer,
+  ): void {
+    const { Driver, Id, Labels, Name, Options } = asObject(parseJson(answer.text));
+    // The engine also answers with a volume that existed before. Volumes of other drivers are on all hosts.
+    const isVolume = Driver === 'local' && asObject(Labels)[PROJECT_LABEL] === project;
+    if (answer.status !== 201) return;
+    const name = asText(Name ?? asObject(parseJson(body))['Name']);
+    const id = asText(Id ?? Name);
+    // An earlier volume with this name may have had other options.
+    const others = this.#newOf(project).filter((one) => one.id !== id);
+    const staysHere = collection === 'volumes' && (!isVolume || !worksOnAnyHost(asObject(Options)));
+    this.#new.set(
+      project,
+      staysHere ? others : [...others, { collection, id, name, body, at: performance.now() }],
+    );
+  }
+
+  #newOf(project: string): readonly NewObject[] {
+    // The choice of a host can wait for busy ones. A volume that did not bind the project to this host must then move with it.
+    const now = this.#choices.get(project)?.at ?? performance.now();
+    const isNew = ({ collection, at }: NewObject) => collection === 'networks' || now - at < NEW_MS;
+    return (this.#new.get(project) ?? []).filter(isNew);
+  }
+
+  /** Such a network or volume does not bind a container to this host. */
+  isNew(project: string, reference: string): boolean {
+    return this.#newOf(project).some(({ id, name }) => id === reference || name === reference);
+  }
+
+  /** Call it if no host can run a new project: then nothing of it stays, except volumes with data. Never rejects. */
+  async discard(ctx: Ctx, project: string): Promise<void> {
+    for (const object of this.#newOf(project)) await this.#removeHere(ctx, object).catch(() => undefined);
+    this.#new.delete(project);
+  }
+
+  /**
+   * Call it before the first container of a project is created on this host: its networks and volumes must be there too. All are
+   * removed here first. So nothing binds the project to the wrong host if the other one fails, and nothing is removed after a wait for it.
+   * @throws `conflict` if a volume is in use or has data. It stays, and binds the project from then on
+   */
+  async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
+    const objects = host.peer === null ? [] : this.#newOf(project);
+    const removed: NewObject[] = [];
+    try {
+      for (const object of objects) if (await this.#removeHere(ctx, object)) removed.push(object);
+    } finally {
+      this.#new.delete(project);
+    }
+    for (const { collection, name, body } of removed) {
+      const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
+      const { status, text } = await this.#client.ask(ctx, host, create);
+      if (status !== 201)
+        throw new AppError(
+          'unavailable',
+          `cannot create ${name} of project ${project} on host ${host.name}: ${text.trim()}`,
+        );
+    }
+  }
+
+  /**
+   * @returns false if Compose has removed it already
+   * @throws `conflict` for a volume that is in use or has data
+   */
+  async #removeHere(caller: Ctx, { collection, id, name, body }: NewObject): Promise<boolean> {
+    // Also if the client has gone: what is left would bind the project to this host.
+    const ctx = withDeadline({ ...caller, signal: new AbortController().signal }, REMOVAL_MS);
+    const own = this.#client.own();
+    const request = { path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
+    const remove = () => this.#client.ask(ctx, own, { ...request, method: 'DELETE' });
+    if (collection === 'networks') return (await remove()).status !== 404;
+    const { status, text } = await this.#client.ask(ctx, own, request);
+    const { Driver, Mountpoint, Options } = asObject(parseJson(text));
+    // A volume of another driver may have the name by now.
+    if (status === 404 || (status === 200 && Driver !== 'local')) return false;
+    // The user may have replaced it with a volume whose data is elsewhere. The directory of such a volume is empty.
+    const isSame = isDeepStrictEqual(asObject(Options), asObject(asObject(parseJson(body))['DriverOpts']));
+    const isEmpty = () => unlessAborted(this.#isEmpty(asText(Mountpoint)), ctx.signal).catch(() => false);
+    if (status === 200 && isSame && (await isEmpty()) && (await remove()).status === 204) return true;
+    throw new AppError(
+      'conflict',
+      `local volume ${name} on host ${own.name} is in use or may have data, so its project cannot begin on another host: ` +
+        `to keep it on ${own.name}, run the command again, without a label for another host. Or remove the volume`,
+    );
+  }
+}
+
+/**
+ * Whether a local volume with these options is a plain directory, memory, or a share of a server (`:/path`, `//server/share`). Any other
+ * device is a directory or a disk of this host.
+ */
+function worksOnAnyHost(options: JsonObject): boolean {
+  const [device, flags] = [asText(options['device']), asText(options['o'])];
+  // The kernel ignores the type of a bind mount.
+  if (/(^|,)r?bind(,|$)/.test(flags)) return false;
+  if (device === '' || options['type'] === 'tmpfs') return true;
+  const isShare = /^(\/\/|[^/]*:\/)/.test(device);
+  const loopback = /(^|\/\/|addr=)\[?(localhost|127\.[\d.]+|::1)([\]:/,]|$)/;
+  return isShare && !loopback.test(device) && !loopback.test(flags);
+}
+
+type Having = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
+
+function chooseOne(project: string, having: Having): EngineHost | null {
+  const hosts = having.map(({ host }) => host);
+  const [first, ...more] = hosts;
+  if (!first || more.length === 0) return first ?? null;
+  throw new AppError(
+    'conflict',
+    `project ${project} exists on the hosts ${hosts.map(({ name }) => name).join(', ')}: choose one, with "docker --context HOST compose". ` +
+      'Without --context, it is this host',
+  );
+}
+
+function idsIn({ text }: EngineAnswer): string[] {
+  const answer = parseJson(text);
+  const list = Array.isArray(answer) ? (answer as unknown[]) : asObject(answer)['Volumes'];
+  return (Array.isArray(list) ? list : []).map((one) => {
+    const { Id, Name } = asObject(one);
+    return asText(Id ?? Name);
+  });
+}

@@ -1,0 +1,143 @@
+/**
+ * The cluster as one Docker engine: a unix socket that speaks Docker's API. Each connection carries one request, because the next one
+ * may be for another host. Most requests are copied to an engine byte for byte; `answers.ts` has the others.
+ */
+import type { Socket } from 'node:net';
+import { answerClient, connectClient, refuse } from '../engines/docker-client.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { serveSockets } from '../../lib/socket-server.js';
+import { type AnswerDeps, type Answerer, answerers, answerRequest } from './answers.js';
+import { EngineClient, type EngineClientDeps } from './engine-client.js';
+import { FormerContainers, type FormerDeps } from './former-containers.js';
+import { HostFiles } from './host-files.js';
+import { Images } from './images.js';
+import { Lookup, type Place } from './lookup.js';
+import { nameLostHost } from './lost-host.js';
+import { type IsEmpty, Projects } from './projects.js';
+import {
+  type ApiRequest,
+  formatTarget,
+  headFor,
+  inspectedImage,
+  isDockerCommand,
+  mayEndContainer,
+  parseRequest,
+  projectIn,
+  readHead,
+} from './request.js';
+
+/** What the Docker API of the cluster needs from the rest of the plugin. */
+export interface ClusterApiDeps
+  extends
+    EngineClientDeps,
+    Pick<FormerDeps, 'state'>,
+    Pick<AnswerDeps, 'inventory' | 'nodes' | 'reserveName' | 'scheduling' | 'storedOn'> {
+  readonly socketPath: string;
+  readonly isEmpty: IsEmpty;
+}
+
+interface ClusterApi extends AnswerDeps {
+  readonly engines: ClusterApiDeps['engines'];
+}
+
+/** Serves Docker's API for the whole cluster, until the signal aborts. */
+export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
+  const client = new EngineClient(deps);
+  const lookup = new Lookup({ ...deps, client });
+  const projects = new Projects(client, lookup, deps.isEmpty);
+  const api = {
+    ...deps,
+    client,
+    lookup,
+    projects,
+    files: new HostFiles(client, 'openebs-compose-files'),
+    formers: new FormerContainers({ ...deps, client }),
+    images: new Images(ctx, client),
+  };
+  const sockets = new Map([[deps.socketPath, (socket: Socket) => void serve(ctx, api, socket)]]);
+  return serveSockets(ctx, () => sockets);
+}
+
+/** Serves one connection: answers its request, or connects it to an engine. Never rejects. */
+async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
+  socket.on('error', () => undefined);
+  const first = await readHead(socket).catch(() => null);
+  if (first === null) {
+    socket.destroy();
+    return;
+  }
+  const { head, rest, received } = first;
+  const request = parseRequest(head);
+  try {
+    const route = await findRoute(ctx, api, request);
+    if (typeof route === 'function') {
+      socket.unshift(received);
+      answerClient(socket, 1, (incoming, response) => {
+        void answerRequest(ctx, api, route, { request, incoming, response });
+      });
+      return;
+    }
+    const version = await api.client.versionFor(ctx, route.host, request.version);
+    const isChanged = route.name !== request.name || version !== request.version;
+    const url = isChanged ? formatTarget({ ...request, name: route.name, version }) : null;
+    const engine = await api.engines.open(ctx, route.host);
+    engine.write(headFor(head, url));
+    if (rest.length > 0) socket.unshift(rest);
+    if (route.host.peer !== null) nameLostHost(request, route.host, socket, engine);
+    connectClient(socket, engine);
+  } catch (reason) {
+    socket.unshift(received);
+    refuse(socket, AppError.from(reason), 1);
+  }
+}
+
+/**
+ * Compose and other programs pull an image unless they can inspect it. So they see that of another host, and their container gets a
+ * copy of it. The command `docker` needs no help, and shows the images of this host.
+ */
+async function hostForOwn(
+  ctx: Ctx,
+  { client, images }: ClusterApi,
+  request: ApiRequest,
+): Promise<Place['host']> {
+  const image = isDockerCommand(request) ? null : inspectedImage(request);
+  return image === null ? client.own() : images.hostOf(ctx, image);
+}
+
+async function findObject(
+  ctx: Ctx,
+  { client, formers, lookup }: ClusterApi,
+  request: ApiRequest,
+): Promise<Place> {
+  const { collection, method, name: reference, version } = request;
+  const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
+  if (request.action === '/exec') lookup.noteExec(place.host);
+  if (mayEndContainer(request) && !client.isUnavailable(place.host)) await formers.note(ctx, place);
+  return place;
+}
+
+/** True if the host of a Compose project answers for the project. Its shared volumes can be known to any host (volumes.ts). */
+function isForOneEngine(request: ApiRequest): boolean {
+  const { collection, kind } = request;
+  return kind === 'events' || (kind === 'list' && collection !== 'volumes' && !isDockerCommand(request));
+}
+
+/** Returns the place to which the request goes, or else who answers it in this process. */
+async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<Place | Answerer> {
+  const { kind, name } = request;
+  const own = { host: api.client.own(), name };
+  if (kind === 'own') return { host: await hostForOwn(ctx, api, request), name };
+  if (kind === 'object') return findObject(ctx, api, request);
+  if (kind === 'pull' && !api.images.isOffered(request)) {
+    api.images.notePull(request);
+    return own;
+  }
+  const project = isForOneEngine(request) ? projectIn(request) : '';
+  if (project === '') return answerers[kind];
+  // Compose must see one engine. Otherwise it would take a project with the same name on another host for its own.
+  const host = await api.projects.find(ctx, project);
+  if (host) return { host, name };
+  // The project can begin on any host while Compose waits for its events.
+  return kind === 'events' ? answerers.events : own;
+}

@@ -1,0 +1,38 @@
+/** What both sides of the link send: HTTP/1.1 over TLS 1.3, with one connection for each call. */
+import { AppError, errorCodes } from '../../errors.js';
+import { asObject, asText, parseJson } from '../../lib/json.js';
+
+/** The path of a route is this, followed by its name. */
+export const ROUTE_PREFIX = '/v1/host/';
+/** Header with the node ID of the host that a call is for: another host may have its address now. */
+export const FOR_NODE = 'openebs-node';
+/** Header with the node ID of the caller. */
+export const FROM_NODE = 'openebs-from';
+/** Header with the input of a stream or a tunnel, in Base64. That of a request is its body. */
+export const INPUT = 'openebs-input';
+/** Limit for the input and the output of a request. */
+export const MAX_VALUE_BYTES = 2 ** 20;
+
+/** Encodes an input or an output, which may be undefined. */
+export function encodeValue(value: unknown): string {
+  return JSON.stringify({ value });
+}
+
+/** Reverses `encodeValue`. Returns undefined for any other text. */
+export function decodeValue(text: string): unknown {
+  return asObject(parseJson(text))['value'];
+}
+
+/** Encodes an error as the body of an answer. */
+export function encodeError({ code, message }: AppError): string {
+  return JSON.stringify({ error: { code, message } });
+}
+
+/** Reverses `encodeError`. For any other text, the error names the HTTP status. */
+export function decodeError(text: string, status: number | undefined): AppError {
+  const { code, message } = asObject(asObject(parseJson(text))['error']);
+  return new AppError(
+    errorCodes.find((known) => known === code) ?? 'unavailable',
+    asText(message) || `it answered with HTTP status ${String(status)}`,
+  );
+}

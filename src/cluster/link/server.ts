@@ -1,0 +1,98 @@
+/** The TCP port of the link. A connection passes the waiting room (lib/waiting-room.ts), then TLS, and then gets its answer (answers.ts). */
+import { addAbortListener } from 'node:events';
+import type { IncomingMessage, RequestListener } from 'node:http';
+import { createServer, type Server } from 'node:https';
+import type { Ctx } from '../../context.js';
+import { listenBounded } from '../../lib/bounded-listener.js';
+import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
+import { Answers, type AnswersDeps } from './answers.js';
+import type { Address } from './link.js';
+import { createPassCheck } from './pass-check.js';
+import { ROUTE_PREFIX } from './protocol.js';
+import type { Trust } from './trust.js';
+
+/** What the server needs. */
+export interface ServerDeps extends AnswersDeps {
+  readonly trust: Trust;
+  /** How long a stranger has to send its request after the head. */
+  readonly strangerMs: number;
+}
+
+/** A handshake and a request cost about 5 ms of processor time. */
+const STRANGERS_PER_SECOND = 5;
+const HANDSHAKE_MS = 5000;
+const HEADERS_MS = 15_000;
+const TIMEOUT_CHECK_MS = 2000;
+
+/**
+ * Listens until the signal aborts.
+ * @throws the error of the system if the address is not available
+ */
+export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps): Promise<void> {
+  const { routes, strangerMs, trust } = deps;
+  const server = createTlsServer(trust, new Answers(ctx, deps), strangerMs);
+  const kindOfCaller = createPassCheck(ctx, { trust, routes });
+  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, kindOfCaller });
+  // A host has no valid pass while the hosts change to a new certificate authority.
+  server.on('secureConnection', (socket) => {
+    if (trust.identify(socket, '') !== null) room.trustCurrent();
+  });
+  await listenBounded(server, { host, port });
+  server.unref().on('error', () => undefined);
+  addAbortListener(ctx.signal, () => {
+    server.close();
+    room.close();
+    server.closeAllConnections();
+  });
+}
+
+function createTlsServer(trust: Trust, answers: Answers, strangerMs: number): Server {
+  // Whoever uses a public route counts as a stranger, because only calls of routes are watched for a loss of trust (connections.ts).
+  const isFromHost = (request: IncomingMessage) =>
+    request.url?.startsWith(ROUTE_PREFIX) === true && answers.callerOf(request) !== null;
+  const answerHost: RequestListener = (request, response) => void answers.answer(request, response);
+  const answerStranger = answerOnce((request, response) => {
+    limitTime(request, strangerMs);
+    answerHost(request, response);
+  });
+  let presented = trust.serverTls();
+  const options = {
+    ...presented,
+    minVersion: 'TLSv1.3' as const,
+    handshakeTimeout: HANDSHAKE_MS,
+    connectionsCheckingInterval: TIMEOUT_CHECK_MS,
+    // A host that wants to join has no certificate yet, so `Trust` decides, and not TLS.
+    requestCert: true,
+    rejectUnauthorized: false,
+    // A tunnel must still carry output after the input has ended.
+    allowHalfOpen: true,
+    // A stranger who asks for a tunnel gets an ordinary answer.
+    shouldUpgradeCallback: isFromHost,
+  };
+  const server = createServer(options, (request, response) => {
+    (isFromHost(request) ? answerHost : answerStranger)(request, response);
+  });
+  server.on('upgrade', (request, caller, head) => void answers.openTunnel(request, caller, head));
+  // This runs before Node's own listener, which starts TLS, so the new connection already uses the current certificates.
+  server.prependListener('connection', () => {
+    const current = trust.serverTls();
+    if (current === presented) return;
+    server.setSecureContext({ ...current, minVersion: 'TLSv1.3' });
+    presented = current;
+  });
+  // Hosts of the cluster may send bodies for as long as they need.
+  server.requestTimeout = 0;
+  server.headersTimeout = HEADERS_MS;
+  return server;
+}
+
+/** Ends the connection unless its request is complete in time. The waiting room has no limit for a caller that was a host when it connected. */
+function limitTime(request: IncomingMessage, ms: number): void {
+  const { socket } = request;
+  const timer = setTimeout(() => {
+    if (!request.complete) socket.destroy();
+  }, ms).unref();
+  socket.once('close', () => {
+    clearTimeout(timer);
+  });
+}

@@ -1,0 +1,534 @@
+/**
+ * The formats of the values in shared state. Each value is JSON with a `schema` number, which is checked on read. Fields that
+ * this version does not know survive a rewrite. A newer schema is rejected with the reason, and never rewritten (codec.ts). What
+ * each record is for: keys.ts.
+ */
+import { isIP } from 'node:net';
+import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
+import { notificationKinds } from '../../lib/notification-kinds.js';
+import { sectorSizes } from '../../config/volume-options/mkfs-options.js';
+import { directoryOptions, recordedOptions } from '../../config/volume-options/options.js';
+import { clusterRecords } from './cluster-records.js';
+import { type Codec, codec } from './codec.js';
+import { containerRecords } from './container-records.js';
+
+/**
+ * Values of records become parts of paths, of container specs, and of arguments for programs that run as root. These patterns
+ * prevent a damaged or hostile record from injecting other paths or arguments.
+ */
+const id = z.string().regex(/^[a-z0-9][a-z0-9-]{0,40}$/);
+const pool = z.string().regex(poolPattern);
+const iqn = z.string().regex(/^iqn\.[a-z0-9.:-]{1,200}$/);
+const account = z.string().regex(/^[A-Za-z0-9_-]{1,128}$/);
+
+/** Not `int`: some network file systems report more bytes than JavaScript can count exactly. */
+const bytes = z.number().nonnegative();
+
+/** The pools of a host, by name. Pools with the same `disk` share their free space. */
+export const hostPoolsShape = z.record(
+  z.string(),
+  z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
+);
+
+/** How full a volume was when a host measured it, with the epoch of that host's attachment. */
+const spaceReport = z.object({
+  epoch: z.int().nonnegative(),
+  used: bytes,
+  /** The part of `used` that files take. */
+  data: bytes.optional(),
+  free: bytes,
+  /** Null if the file system has no limit on the number of files. */
+  files: z.object({ used: z.number(), free: z.number() }).nullable(),
+  /** What has run out: the volume's own space, that of its pool, or its number of files. Null: nothing. */
+  full: z.enum(['space', 'pool', 'files']).nullable(),
+});
+
+/** How full a volume is, as a part of the record of the host that has it mounted. */
+export type SpaceReport = z.infer<typeof spaceReport>;
+
+/** A container that needs a user's attention. */
+export interface ContainerProblem {
+  readonly name: string;
+  /** `waiting`, `held back` or `dead device` (volumes/waiting/). Newer versions may add kinds. */
+  readonly kind: string;
+  /** What it waits for, why the plugin does not start it, or what has happened to its device. */
+  readonly cause: string;
+}
+
+const containerProblem = z.object({ name: z.string(), kind: z.string(), cause: z.string() });
+
+/** How other hosts reach and recognize a host that uses the user's etcd (cluster/trust/key-trust.ts). */
+const link = z.object({
+  /** PEM. It contains no secret. */
+  certificate: z.string().max(4000),
+  /** Null if the host does not listen. */
+  address: z
+    .object({
+      host: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
+      port: z.int().min(1).max(65_535),
+    })
+    .nullable(),
+});
+/** The part of a node's record that is about its link. */
+export type LinkRecord = z.infer<typeof link>;
+
+/**
+ * The data of a volume in one pool. Replicas are part of the volume's record, so each transaction that attaches a volume also checks
+ * where its data is, and no host ever knows a volume without its replicas.
+ */
+const replica = z.looseObject({
+  /** The host with the pool; null for a pool that all hosts share. */
+  node: z.string().nullable(),
+  /** Only in a shared pool: the host that runs the storing plan. It is the last one that has asked for a change of the data. */
+  controller: z.string().optional(),
+  pool,
+  /** The size that the data has now. */
+  sizeBytes: recordedOptions.sizeBytes,
+  /** The size for which its file system was made. Only set from a growth of the data until the file system has grown too. */
+  fileSystemBytes: recordedOptions.sizeBytes.optional(),
+  /**
+   * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, a move may not have
+   * put it in its place yet, or its host has begun to delete it.
+   */
+  state: z.enum(['creating', 'restoring', 'arriving', 'ready', 'deleting']),
+  /** Each deliberate change of the data's size or place adds one. */
+  generation: z.int().positive(),
+});
+
+/** One replica in the record of a volume. */
+export type ReplicaRecord = z.infer<typeof replica>;
+
+/** An operation has the volume for itself: no other one can begin, and nobody can remove the volume. */
+const reservation = z.looseObject({
+  /** ID and kind of the operation, and the node that runs it. */
+  operation: id,
+  kind: z.string(),
+  node: z.string(),
+  /**
+   * none: containers use the volume as always. mounted: that node keeps it mounted, as it does for a container. exclusive: no host may
+   * attach it.
+   */
+  hold: z.enum(['none', 'mounted', 'exclusive']),
+});
+
+/** The part of a volume's record that names the operation which has reserved it. */
+export type Reservation = z.infer<typeof reservation>;
+
+/** An operation writes files into the volume, and no container may mount it before they are complete (services/snapshots/filling/). */
+const filling = z.looseObject({
+  /** ID and kind of the operation, and the node that runs it. */
+  operation: id,
+  kind: z.string(),
+  node: z.string(),
+  /** The snapshot with the former data. A new volume has none. */
+  snapshot: z.string().optional(),
+});
+
+/** The part of a volume's record that says that its files are incomplete. */
+export type FillingMark = z.infer<typeof filling>;
+
+/** What the record of a volume gets when it moves to the trash. */
+const deletion = z.object({
+  /** RFC 3339, by the clock of the host with the data. */
+  deletedAt: z.string(),
+  /** RFC 3339, if its plugin keeps running. Only for showing: that host decides (volumes/trash/expiry.ts). */
+  expiresAt: z.string(),
+  /** What its pool gets back when it is purged. */
+  allocatedBytes: bytes,
+  /** Its host deletes the data now, so it cannot be restored any more. */
+  isPurging: z.boolean(),
+  /** Why its host has begun the purge. Missing if a user has asked for it. */
+  cause: z.object({ why: z.string(), isEarly: z.boolean() }).optional(),
+});
+
+/** A volume that the plugin has purged from the trash before its time. */
+export const earlyDeletionShape = z.object({
+  volumeId: id,
+  name: z.string(),
+  pool: z.string(),
+  /** The name of the host that has purged it. */
+  host: z.string(),
+  allocatedBytes: bytes,
+  /** RFC 3339. */
+  purgedAt: z.string(),
+  why: z.string(),
+});
+
+/** See `earlyDeletionShape`. */
+export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
+
+/** The part of a volume's record that is about its time in the trash. */
+export type Deletion = z.infer<typeof deletion>;
+
+/** What the controller of a volume has last seen of its snapshots. Only for showing: its store is the truth. */
+const snapshotSummary = z.object({
+  count: z.int().positive(),
+  /** Name of the one that was taken last, and its time (RFC 3339). */
+  newest: z.string(),
+  newestAt: z.string(),
+  /** Scheduled snapshots that do not expire, because the files of the volume have shrunk sharply after them. */
+  drops: z
+    .array(z.object({ snapshot: z.string(), fromBytes: bytes, toBytes: bytes }))
+    .readonly()
+    .optional(),
+});
+
+/** The part of a volume's record that is about its snapshots. */
+export type SnapshotSummary = z.infer<typeof snapshotSummary>;
+
+/** One backup in its repository. */
+const knownBackup = z.object({
+  /** The ID that restic has given it. */
+  id: z.string(),
+  /** Name of the repository. */
+  repository: z.string(),
+  /** The moment whose data it has, RFC 3339. */
+  at: z.string(),
+});
+
+/** One backup in the summary of a volume. */
+export type KnownBackup = z.infer<typeof knownBackup>;
+
+/** When (RFC 3339) and why a run has failed. */
+const failedRun = z.object({ at: z.string(), reason: z.string() });
+
+/** Names one scheduled backup of a volume. */
+const seriesPosition = z.object({ repositoryId: z.string(), sequence: z.int() });
+
+/** A sharp drop in the size of a volume (lib/sharp-drops.ts). */
+const sizeDrop = z.object({
+  /** The last backup with the former size. */
+  before: knownBackup,
+  fromBytes: z.number(),
+  toBytes: z.number(),
+  /** The backup with the smaller size. */
+  after: seriesPosition,
+  /** The first 8 digits of the ID of each backup that stays because of it. */
+  kept: z.array(z.string()),
+});
+
+/** One entry of `drops` in the summary of a volume. */
+export type SizeDrop = z.infer<typeof sizeDrop>;
+
+/** What the last runs have reported about the backups of a volume. Only for showing and warning: the repository is the truth. */
+const backupSummary = z.object({
+  /** The last one that succeeded, or the one from which the volume was restored. */
+  last: knownBackup.optional(),
+  /** Missing once a backup has succeeded again. */
+  failure: failedRun.optional(),
+  /** When a backup was last restored and compared without a difference, RFC 3339. */
+  verifiedAt: z.string().optional(),
+  /** Missing once a verification has succeeded again. A new backup does not end it, because it can share the damaged data. */
+  verifyFailure: failedRun.optional(),
+  /** Why its schedule could not remove old backups, and in how many runs in a row. */
+  retentionFailure: failedRun.extend({ count: z.int() }).optional(),
+  /** What the last check of this repository has found. Missing once a check has passed. */
+  damage: failedRun.extend({ repository: z.string() }).optional(),
+  /** The sharp drops for which its schedule keeps backups. */
+  drops: z.array(sizeDrop).optional(),
+  /** The user has released the drops up to this backup, or with `all` also the future ones. */
+  releasedDrops: z.union([seriesPosition, z.literal('all')]).optional(),
+  /** For a restored volume: the values of `backup` and `backup-verify` at the time of its backup. */
+  formerSchedules: z.record(z.string(), z.string()).optional(),
+  /** When the user has last changed the volume's schedules, RFC 3339. Nothing is overdue right after that. */
+  plannedAt: z.string().optional(),
+});
+
+/** The part of a volume's record that is about its backups. */
+export type BackupSummary = z.infer<typeof backupSummary>;
+
+const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
+
+/** The codec of each kind of record. keys.ts says where each is stored. */
+export const records = {
+  ...clusterRecords,
+  ...containerRecords,
+  volume: codec('volume', {
+    name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
+    /** Short, lower case, unique: part of the names of containers, files and IQNs. */
+    id,
+    ...fixedOptions,
+    /** The size that the user has asked for. */
+    wantedBytes,
+    /** The data has grown at least once, so the volume was created with a smaller size. */
+    hasGrown: z.boolean().optional(),
+    /** Why the last growth was given up, or why the file system cannot grow now. */
+    growthFailure: z.string().optional(),
+    /** The host that uses the volume cannot grow its file system while it is mounted. */
+    growsAtNextMount: z.boolean().optional(),
+    /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
+    offlineGrowthFailed: z.boolean().optional(),
+    /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
+    replicas: z.tuple([replica], replica).readonly(),
+    /** The sector size of its device. */
+    sectorBytes: z.literal(sectorSizes).default(512),
+    /** Which of these the user gave. */
+    given: z.array(z.enum(directoryOptions)).readonly().optional(),
+    /** The former name of the RBD image with which the volume, or the origin of this clone, has begun. */
+    importedImage: z.string().optional(),
+    /** creating: the target does not run yet. removing: cannot be canceled. */
+    status: z.enum(['creating', 'ready', 'removing']),
+    reservation: reservation.optional(),
+    filling: filling.optional(),
+    /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
+    cloning: z.object({ originId: id }).optional(),
+    /** Missing if the volume has no snapshot. */
+    snapshots: snapshotSummary.optional(),
+    /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
+    snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
+    backups: backupSummary.optional(),
+    /** The series of its backups, if another volume has begun it (services/backups/format.ts). Read it with `lineageOf`. */
+    lineage: id.optional(),
+    /** When (RFC 3339) a repository last had all that its schedule asks for. It only saves requests: the repository decides. */
+    scheduledBackup: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
+    /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
+    updated: z.array(z.string()).readonly().optional(),
+    /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
+    goesToTrash: z.boolean().optional(),
+    /** Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier. */
+    keepMs: z.number().nonnegative().optional(),
+    /** Only in the trash. */
+    deletion: deletion.optional(),
+    /** True once mkfs has succeeded. After that, mkfs never runs again. */
+    formatted: z.boolean(),
+    /** Epoch of the newest attachment. Each new attachment adds one. */
+    epoch: z.int().nonnegative(),
+    /**
+     * The newest attachment, also after its release. Unlike the epoch, `number` grows even if a host attaches with its last account
+     * again. No other host has attached the volume after number `after`, or since the time `since` (RFC 3339, by that host's clock).
+     */
+    lastUse: z
+      .object({
+        node: z.string(),
+        number: z.int().positive(),
+        after: z.int().nonnegative(),
+        since: z.string(),
+      })
+      .optional(),
+    /** A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is fenced. */
+    needsFence: z.boolean().optional(),
+    /** RFC 3339. */
+    createdAt: z.string(),
+    /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */
+    failure: z.string().optional(),
+  }),
+  target: codec('target', {
+    volume: z.string(),
+    volumeId: id,
+    node: z.string(),
+    iqn,
+    address: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
+    port: z.int().min(1).max(65_535),
+    /**
+     * Bytes of the volume's free space for which its pool has no room. Another host that mounts the volume reserves them with a
+     * file, so that containers cannot write more than the pool can store (dataplane/file-systems/balloon.ts).
+     */
+    balloonBytes: z.int().nonnegative().optional(),
+    /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */
+    isAsleep: z.boolean().optional(),
+    /** Its container still has the volume's former name in its label. */
+    isRenamed: z.boolean().optional(),
+  }),
+  sharedVolume: codec('shared volume', { volume: z.string() }),
+  attachment: codec('attachment', {
+    volume: z.string(),
+    volumeId: id,
+    node: z.string(),
+    epoch: z.int().nonnegative(),
+    initiatorIqn: iqn,
+    chapUser: account,
+    chapSecret: account,
+    /**
+     * The target has admitted this account, and has noted that on its host. If the note is missing later, somebody has restored an
+     * earlier state of that host (volumes/using/attach.ts).
+     */
+    admitted: z.boolean().optional(),
+    /** The target accepts this CHAP account only from this IP address (cluster/rotation/rotation.ts). */
+    onlyFrom: z.string().optional(),
+    /** RFC 3339. */
+    attachedAt: z.string(),
+  }),
+  /**
+   * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed the volume's device,
+   * and with `unmadeIn` also the volume's files, with `isLost` its target.
+   */
+  eviction: codec('eviction', {
+    volume: z.string(),
+    volumeId: id,
+    /** Epoch of the attachment that is no longer valid. */
+    epoch: z.int().nonnegative(),
+    /** Set if the volume was never created completely: the pool in which the node must delete its data. */
+    unmadeIn: pool.optional(),
+    /** Set if the node stored the volume, and the user has confirmed that the data is lost. */
+    isLost: z.boolean().optional(),
+  }),
+  operation: codec('operation', {
+    id,
+    /** Name of its `OperationKind`. */
+    kind: z.string(),
+    /** What users call its object: the name of a volume or of a project. */
+    subject: z.string(),
+    volumes: z.array(z.object({ name: z.string(), id })).readonly(),
+    /** The host that runs it now. */
+    node: z.string(),
+    /** The kind says what they are. */
+    parameters: z.unknown(),
+    /** What its steps have saved last. It stays after the end, as the result. */
+    checkpoint: z.unknown().optional(),
+    state: z.enum(['running', 'succeeded', 'failed', 'canceled']),
+    /** Name of the step that runs, or has run last; empty before the first one. */
+    step: z.string(),
+    /** False from the first step on that cannot be undone. */
+    canCancel: z.boolean(),
+    /** How it will end. Set when no more step may run, while it cleans up and frees its volumes. */
+    ending: z.enum(['succeeded', 'failed', 'canceled']).nullable(),
+    /** Of the current step, in bytes; null if the step reports none. */
+    progress: z.object({ doneBytes: bytes, totalBytes: bytes, activity: z.string().optional() }).nullable(),
+    /** Why it has failed, or why its step is being retried; empty: no error. */
+    error: z.string(),
+    /** What the user should know about its result; empty: nothing. */
+    remark: z.string(),
+    /** RFC 3339. */
+    createdAt: z.string(),
+    endedAt: z.string().nullable(),
+  }),
+  node: codec('node', {
+    id: z.string(),
+    hostname: z.string(),
+    address: z.string(),
+    engineVersion: z.string(),
+    pluginVersion: z.string(),
+    pools: hostPoolsShape,
+    /** Its pools whose image or device is not mounted. */
+    unmountedPools: z.array(z.string()).optional(),
+    labels: z.record(z.string(), z.string()),
+    link: link.nullish(),
+    /** Facts about the node's engine. Placement conditions use the same names (cluster/scheduler/scheduler.ts). */
+    facts: z.record(z.string(), z.string()).optional(),
+    /**
+     * Problems of volumes on this node, by volume name, and of its containers, so that commands on other hosts can show them. Valid while the node's
+     * `alive` record has the same `since`.
+     */
+    problems: z
+      .object({
+        since: z.string(),
+        volumes: z.record(z.string(), z.string()),
+        /** Those of `volumes` whose data is missing. */
+        lost: z.array(z.string()).readonly().optional(),
+        containers: z.array(containerProblem).readonly().optional(),
+        /** How the disk of its state, or that of Docker's data, fails. */
+        disk: z.string().optional(),
+      })
+      .optional(),
+    /** Volumes that this node stores or has had mounted, by their id (volumes/space/space-reports.ts). */
+    spaces: z.record(z.string(), spaceReport).optional(),
+  }),
+  formerNode: codec('former node', { id: z.string(), hostname: z.string() }),
+  alive: codec('alive', {
+    node: z.string(),
+    since: z.string(),
+    /** Changes when the host restarts. */
+    boot: z.string(),
+    /** Revision of the first heartbeat since the host's start; missing in that one. */
+    first: z.int().positive().optional(),
+    addresses: z.array(z.string()),
+    /** The plugin has stopped while containers use volumes, so the heartbeat stays for longer. */
+    isPluginStopped: z.boolean().optional(),
+  }),
+  duplicateNode: codec('duplicate node', { hostname: z.string(), address: z.string() }),
+  nodeSettings: codec('node settings', {
+    labels: z.record(z.string(), z.string()),
+    /** The host runs no member of etcd and gets no new volumes. */
+    drained: z.boolean(),
+  }),
+  placement: codec('placement', {
+    /** In the syntax of the setting PLACEMENT. */
+    options: z.string().max(2000),
+  }),
+  backupDefault: codec('backup default', {
+    /** As the options of a volume. They count for each volume that has no value of its own. */
+    backupSchedule: recordedOptions.backupSchedule,
+    backupRepository: recordedOptions.backupRepository,
+    backupVerification: recordedOptions.backupVerification,
+    /** When a user has last changed it, RFC 3339. */
+    since: z.string(),
+  }),
+  earlyDeletion: codec('earlyDeletion', earlyDeletionShape.shape),
+  prune: codec('prune', { at: z.string() }),
+  notification: codec('notification', {
+    kind: z.enum(notificationKinds),
+    /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). Missing after a restore. */
+    secretUrl: z.url().optional(),
+    isForFailuresOnly: z.boolean(),
+    /** Missing once a call has succeeded again. */
+    failure: failedRun.optional(),
+  }),
+} as const;
+
+/** The type of the records of one kind. */
+type Decoded<Kind extends keyof typeof records> =
+  (typeof records)[Kind] extends Codec<infer Value> ? Value : never;
+
+/** What a host reports about its member of etcd. */
+export type PeerRecord = Decoded<'peer'>;
+
+/** Which member of etcd a host must run. */
+export type DutyRecord = Decoded<'duty'>;
+
+/** The lock of the host that may change the members of etcd. */
+export type ManagerRecord = Decoded<'manager'>;
+
+/** A token with which hosts can join. */
+export type JoinTokenRecord = Decoded<'joinToken'>;
+
+/** The teardown of the cluster that is in progress. */
+export type TeardownRecord = Decoded<'teardown'>;
+
+/** The rotation of the certificate authority that is in progress. */
+export type RotationRecord = Decoded<'rotation'>;
+
+/** The last step of a rotation that a host has completed. */
+export type RotationProgressRecord = Decoded<'rotationProgress'>;
+
+/** A joining host that has received the certificate authority. */
+export type ArrivalRecord = Decoded<'arrival'>;
+
+/** A volume, with its options and its replicas. */
+export type VolumeRecord = Decoded<'volume'>;
+
+/** Where the target of a volume listens. */
+export type TargetRecord = Decoded<'target'>;
+
+/** Which host uses a volume. */
+export type AttachmentRecord = Decoded<'attachment'>;
+
+/** Tells a host which volume it has lost while it was unavailable. */
+export type EvictionRecord = Decoded<'eviction'>;
+
+/** An operation, with its current step or its result. */
+export type OperationRecord = Decoded<'operation'>;
+
+/** What a host reports about itself. */
+export type NodeRecord = Decoded<'node'>;
+
+/** The heartbeat of a host. */
+export type AliveRecord = Decoded<'alive'>;
+
+/** The labels and the drain state that users have set for a host. */
+export type NodeSettingsRecord = Decoded<'nodeSettings'>;
+
+/** Which containers and local volumes a host has. */
+export type InventoryRecord = Decoded<'inventory'>;
+
+/** A URL that the plugin calls after each backup. */
+export type NotificationRecord = Decoded<'notification'>;
+
+/** One Docker event in the journal. */
+export type EventRecord = Decoded<'event'>;
+
+/** The value that one registrator wants for a key. */
+export type ClaimRecord = Decoded<'claim'>;
+
+/** The cluster's default for the backup options of volumes. */
+export type BackupDefaultRecord = Decoded<'backupDefault'>;

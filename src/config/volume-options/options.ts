@@ -1,0 +1,417 @@
+/**
+ * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. The size and a few others can change later.
+ *
+ * To add an option, add an entry to `volumeOptions`. From it follow the check of the value, the field of the volume's record
+ * (cluster/state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
+ * docs/volumes.md.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import { accessModes, type FileSystem, fileSystems, poolPattern, sizeLimits } from '../values.js';
+import { AppError } from '../../errors.js';
+import { formatSize, parseSize, sizeSyntax, roundSize } from '../../lib/size.js';
+import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import { nearest, quote } from '../../lib/text.js';
+import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
+import { describeMountOptions, parseMountOptions } from './mount-options.js';
+import { otherOptions } from './other-options.js';
+import { scheduleOptions } from './schedule-options.js';
+import { option, type VolumeOption } from './volume-option.js';
+
+const readNumber = (text: string) => (/^(0|[1-9]\d{0,14})$/.test(text) ? Number(text) : null);
+
+/** 2^32 - 1 is not allowed: for chown, (uid_t)-1 means "do not change". */
+const maxOwner = 2 ** 32 - 2;
+const owner = z.int().min(0).max(maxOwner);
+
+function showSize(bytes: number): string {
+  const { text, isExact } = roundSize(bytes);
+  return isExact ? text : `${String(bytes)} bytes`;
+}
+
+function isOrigin(text: string): boolean {
+  const [, volume, snapshot] = /^([a-zA-Z0-9][a-zA-Z0-9_.-]{1,254})(?:@(.*))?$/s.exec(text) ?? [];
+  return text === '' || (volume !== undefined && (snapshot === undefined || SNAPSHOT_NAME.test(snapshot)));
+}
+
+const provisions = ['thin', 'thick'] as const;
+
+/** The declaration of each option, by its field in the volume's record. */
+export const volumeOptions = {
+  sizeBytes: option({
+    name: 'size',
+    otherNames: ['capacity'],
+    meaning: 'size',
+    allowed: `${sizeSyntax}, e.g. 10G or 1.5GiB; from ${formatSize(sizeLimits.minBytes.ext4)} to ${formatSize(sizeLimits.maxBytes)}`,
+    record: z.int().min(1).max(sizeLimits.maxBytes),
+    fallback: null,
+    read: (text) => parseSize(text, sizeLimits.multipleBytes),
+    show: showSize,
+    isInspected: true,
+    inClone: 'default',
+  }),
+  autogrowBytes: option({
+    name: 'autogrow',
+    otherNames: ['maxsize', 'autoresize'],
+    meaning: 'the volume grows by half whenever it is 90 % full, up to this size',
+    allowed: 'a size, e.g. 100G, that is at least the option size; 0: never',
+    record: z.int().min(0).max(sizeLimits.maxBytes),
+    fallback: 0,
+    read: (text) => parseSize(text, sizeLimits.multipleBytes),
+    show: (bytes) => (bytes === 0 ? '0' : showSize(bytes)),
+    isChangeable: true,
+    isInspected: true,
+  }),
+  fs: option({
+    name: 'fs',
+    otherNames: ['fstype', 'filesystem', 'filesystemtype', 'type'],
+    meaning: 'file system',
+    allowed: fileSystems.join(', '),
+    record: z.enum(fileSystems),
+    fallback: null,
+    isInspected: true,
+    inClone: 'same',
+  }),
+  mkfsOptions: option({
+    name: 'mkfs',
+    otherNames: ['fsopts', 'mkfsopts'],
+    meaning: 'options for mkfs, such as "-m 0 -i 16384"',
+    allowed: 'see below',
+    record: z.array(z.string().regex(/^[A-Za-z0-9^_.,=-]{1,400}$/)).readonly(),
+    fallback: [],
+    read: (text, fs) => parseMkfsOptions(fs, text),
+    show: (options) => options.join(' '),
+    inClone: 'same',
+  }),
+  mountOptions: option({
+    name: 'mount',
+    otherNames: ['o', 'mountopts', 'mountoptions'],
+    meaning: 'mount options, such as "noatime,commit=30"',
+    allowed: 'see below',
+    record: z.array(z.string().regex(/^[a-z0-9_=:-]{1,80}$/)).readonly(),
+    fallback: [],
+    read: (text, fs) => parseMountOptions(fs, text),
+    show: (options) => options.join(','),
+    inClone: 'default',
+  }),
+  uid: option({
+    name: 'uid',
+    otherNames: ['fsowner'],
+    meaning: 'owner of the root directory',
+    allowed: `a number from 0 to ${String(maxOwner)}`,
+    record: owner,
+    fallback: 0,
+    read: readNumber,
+    inClone: 'same',
+  }),
+  gid: option({
+    name: 'gid',
+    meaning: 'group of the root directory',
+    allowed: `a number from 0 to ${String(maxOwner)}`,
+    record: owner,
+    fallback: 0,
+    read: readNumber,
+    inClone: 'same',
+  }),
+  mode: option({
+    name: 'mode',
+    otherNames: ['fsmode'],
+    meaning: 'permissions of the root directory',
+    allowed: 'four octal digits, e.g. 0755 or 1777 (in YAML in quotes: "0755")',
+    record: z.int().min(0).max(0o7777),
+    fallback: 0o755,
+    // Requires four digits, because YAML turns an unquoted 0777 into 511, which would be another valid mode.
+    read: (text) => (/^(0o)?[0-7]{4}$/.test(text) ? Number.parseInt(text.slice(-4), 8) : null),
+    show: (mode) => mode.toString(8).padStart(4, '0'),
+    inClone: 'same',
+  }),
+  pool: option({
+    name: 'pool',
+    otherNames: ['storagepool'],
+    meaning: 'pool that stores the volume',
+    allowed: 'up to 63 lower case letters, digits, "_", "." and "-", starting with a letter or a digit',
+    record: z.string().regex(poolPattern),
+    fallback: null,
+    isInspected: true,
+    inClone: 'same',
+  }),
+  access: option({
+    name: 'access',
+    meaning: 'how the host that stores the volume attaches it; auto: directly',
+    allowed: accessModes.join(', '),
+    record: z.enum(accessModes),
+    fallback: 'auto',
+    inClone: 'default',
+  }),
+  provision: option({
+    name: 'provision',
+    otherNames: ['provisioning', 'thinprovisioned'],
+    meaning: 'thin: takes disk space when data is written; thick: takes all at once',
+    allowed: provisions.join(', '),
+    record: z.enum(provisions),
+    fallback: 'thin',
+    isInspected: true,
+  }),
+  ...scheduleOptions,
+  from: option({
+    name: 'from',
+    otherNames: ['clone', 'source', 'origin'],
+    meaning: 'the volume begins as a copy of another volume, or of its snapshot',
+    allowed: 'VOLUME or VOLUME@SNAPSHOT',
+    record: z.string().refine(isOrigin),
+    fallback: '',
+    isInspected: true,
+  }),
+};
+
+/** The checked values of all options of a volume. */
+export type VolumeOptions = {
+  readonly [Field in keyof typeof volumeOptions]: z.output<(typeof volumeOptions)[Field]['record']>;
+};
+
+/** The settings DEFAULT_SIZE, DEFAULT_FS and DEFAULT_POOL. */
+export type OptionDefaults = Pick<VolumeOptions, 'sizeBytes' | 'fs' | 'pool'>;
+
+/**
+ * The options of the volume's root directory. Docker replaces them when it copies an image's directory into the empty volume. The
+ * plugin then sets those again that the user gave (volumes/using/kept-owners.ts).
+ */
+export const directoryOptions = ['uid', 'gid', 'mode'] as const;
+
+/** One of `directoryOptions`. */
+export type DirectoryOption = (typeof directoryOptions)[number];
+
+/** The options with which a volume is created. */
+export interface VolumeSpec extends VolumeOptions {
+  /** The sector size of its device. Its file system is made for that size, so it never changes. */
+  readonly sectorBytes: SectorBytes;
+  /** Which of `directoryOptions` the user gave. */
+  readonly given?: readonly DirectoryOption[] | undefined;
+  /** Another program has made its file system, in the RBD image of this name. */
+  readonly importedImage?: string | undefined;
+}
+
+const entries = Object.entries(volumeOptions) as [keyof VolumeOptions, VolumeOption<unknown>][];
+const described = [...entries.map(([, option]) => option), ...otherOptions];
+
+/** The fields of the volume's record. */
+export const recordedOptions = Object.fromEntries(
+  entries.map(([field, { record, fallback }]) => [
+    field,
+    fallback === null ? record : record.default(fallback),
+  ]),
+) as { [Field in keyof VolumeOptions]: z.ZodType<VolumeOptions[Field]> };
+
+function fallbackOf([field, { fallback }]: (typeof entries)[number], defaults: OptionDefaults): unknown {
+  const settings: Partial<VolumeOptions> = defaults;
+  return fallback ?? settings[field];
+}
+
+function textOf<T>(option: VolumeOption<T>, value: T): string {
+  return option.show ? option.show(value) : String(value);
+}
+
+/** Name, default, meaning and allowed values of each option, for `-o help` and docs/volumes.md. */
+export function optionTable(
+  defaults: OptionDefaults,
+): (readonly [name: string, fallback: string, meaning: string, allowed: string])[] {
+  return [
+    ...entries.map((entry) => {
+      const [, option] = entry;
+      const { name, meaning, allowed } = option;
+      return [name, textOf(option, fallbackOf(entry, defaults)), meaning, allowed] as const;
+    }),
+    ...otherOptions.map(
+      ({ name, fallback, meaning, allowed }) => [name, fallback, meaning, allowed] as const,
+    ),
+  ];
+}
+
+/** The answer to `-o help`. */
+function describeOptions(defaults: OptionDefaults): string {
+  const rows = [['OPTION', 'DEFAULT', 'MEANING', 'ALLOWED'] as const, ...optionTable(defaults)];
+  const widths = [0, 1, 2].map((column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
+  const lines = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
+  const lists = fileSystems.flatMap((fs) => [
+    `mkfs for ${fs}: ${describeMkfsOptions(fs)}`,
+    `mount for ${fs}: ${describeMountOptions(fs)}`,
+    `size for ${fs}: at least ${formatSize(sizeLimits.minBytes[fs])}`,
+  ]);
+  return ['options of the driver (nothing was created):', ...lines, '', ...lists].join('\n');
+}
+
+function rejection(name: string, text: string, allowed: string): AppError {
+  return new AppError(
+    'invalid_argument',
+    `option ${name}: ${quote(text)} is not allowed; allowed: ${allowed}`,
+  );
+}
+
+function unknownOption(name: string, value: string): AppError {
+  const names = described.map((option) => option.name);
+  const same = described.find(({ otherNames }) => otherNames?.includes(name.toLowerCase()));
+  const near = same?.name ?? nearest(name, names);
+  const hint = near === undefined ? '' : `; did you mean ${near}?`;
+  return new AppError(
+    'invalid_argument',
+    `there is no option ${quote(name)} (given: ${quote(`${name}=${value}`)})${hint}; allowed: ${names.join(', ')}. "-o help" explains them`,
+  );
+}
+
+function parseValue<T>(option: VolumeOption<T>, text: string, fs: FileSystem): T {
+  const parsed = option.record.safeParse(readText(option, text, fs));
+  if (parsed.success) return parsed.data;
+  throw rejection(option.name, text, option.allowed);
+}
+
+/** The errors of `read` name only the wrong item of a list, so this adds the complete text. */
+function readText<T>(option: VolumeOption<T>, text: string, fs: FileSystem): unknown {
+  try {
+    return option.read ? option.read(text, fs) : text;
+  } catch (reason) {
+    const { code, message } = AppError.from(reason);
+    throw new AppError(code, `${message} (given: ${quote(text, 200)})`, { cause: reason });
+  }
+}
+
+/** Rejects a size that is too small for the file system. `text` is undefined for the default size, which can be too small as well. */
+function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = formatSize(sizeBytes)): void {
+  const least = sizeLimits.minBytes[fs];
+  if (sizeBytes >= least) return;
+  const unitMissing = /^\d+$/.test(text) ? ` (did you mean ${text}G?)` : '';
+  throw rejection('size', text, `at least ${formatSize(least)} for ${fs}${unitMissing}`);
+}
+
+function rejectIfAboveAutogrow({ sizeBytes, autogrowBytes }: VolumeOptions, text = ''): void {
+  if (autogrowBytes === 0 || autogrowBytes >= sizeBytes) return;
+  throw rejection('autogrow', text, `0, or at least the size of the volume, ${formatSize(sizeBytes)}`);
+}
+
+/**
+ * Turns the strings of `-o key=value` into a spec.
+ * @throws AppError `invalid_argument` with the option, its value and the allowed values; for `help`, with the table of options
+ */
+export function parseOptions(
+  options: Readonly<Record<string, string>>,
+  defaults: OptionDefaults,
+): VolumeSpec {
+  const given = new Map(Object.entries(options));
+  if (given.has('help')) throw new AppError('invalid_argument', describeOptions(defaults));
+  const unknown = [...given.keys()].find((name) => !described.some((known) => known.name === name));
+  if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '');
+  const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
+  const values = entries.map((entry) => {
+    const [field, option] = entry;
+    const text = given.get(option.name);
+    return [field, text === undefined ? fallbackOf(entry, defaults) : parseValue(option, text, fs)] as const;
+  });
+  // The cast: TypeScript does not know that `fromEntries` returns all fields.
+  const spec = Object.fromEntries(values) as unknown as VolumeOptions;
+  rejectIfTooSmall(spec, given.get(volumeOptions.sizeBytes.name));
+  rejectIfAboveAutogrow(spec, given.get(volumeOptions.autogrowBytes.name));
+  const ofDirectory = directoryOptions.filter((field) => given.has(volumeOptions[field].name));
+  const sectorBytes = sectorBytesFor(spec.fs, spec.mkfsOptions);
+  return { ...spec, sectorBytes, ...(ofDirectory.length > 0 && { given: ofDirectory }) };
+}
+
+/**
+ * Turns the strings of `volume update -o key=value` into the new values, by field.
+ * @throws AppError `invalid_argument`, also for an option that cannot change
+ */
+export function parseChanges(
+  options: Readonly<Record<string, string>>,
+  volume: VolumeOptions,
+): Partial<VolumeOptions> {
+  const changeable = entries.filter(([, { isChangeable }]) => isChangeable === true);
+  const values = Object.entries(options).map(([name, text]) => {
+    const entry = changeable.find(([, option]) => option.name === name);
+    if (entry !== undefined) return [entry[0], parseValue(entry[1], text, volume.fs)] as const;
+    const names = changeable.map(([, option]) => option.name).join(', ');
+    const hint =
+      name === volumeOptions.sizeBytes.name ? '. For the size, use "docker openebs volume resize"' : '';
+    throw new AppError(
+      'invalid_argument',
+      `option ${quote(name)} cannot be changed; allowed: ${names}${hint}`,
+    );
+  });
+  const changes: Partial<VolumeOptions> = Object.fromEntries(values);
+  if (changes.autogrowBytes !== undefined)
+    rejectIfAboveAutogrow({ ...volume, ...changes }, options[volumeOptions.autogrowBytes.name]);
+  return changes;
+}
+
+/**
+ * Checks the value of the option `from`, and returns it.
+ * @throws AppError `invalid_argument`
+ */
+export function parseOrigin(text: string): string {
+  return parseOption(volumeOptions.from, text);
+}
+
+/**
+ * Checks the value of one option that does not depend on the file system, and returns it.
+ * @throws AppError `invalid_argument`
+ */
+export function parseOption<T>(option: VolumeOption<T>, text: string): T {
+  return parseValue(option, text, 'ext4');
+}
+
+/**
+ * Like `parseOptions` for a clone: options that the user has not given follow its origin.
+ * @throws AppError `invalid_argument`
+ */
+export function parseCloneOptions(options: Readonly<Record<string, string>>, origin: VolumeSpec): VolumeSpec {
+  const inherited = entries
+    .filter(([, { name, inClone }]) => inClone !== undefined && !Object.hasOwn(options, name))
+    .map(([field]) => [field, origin[field]] as const);
+  const { sectorBytes, given, importedImage } = origin;
+  const fixed = { sectorBytes, given, ...(importedImage !== undefined && { importedImage }) };
+  return { ...parseOptions(options, origin), ...Object.fromEntries(inherited), ...fixed };
+}
+
+/** Like `describeDifference`, but only for the options that a clone must share with its origin. */
+export function describeCloneDifference(origin: VolumeOptions, clone: VolumeOptions): string | undefined {
+  const free = entries.filter(([, { inClone }]) => inClone !== 'same').map(([field]) => field);
+  return describeDifference(origin, clone, free);
+}
+
+/**
+ * Describes the first different option, e.g. `fs is ext4, requested xfs`. Undefined: the options are equal. Ignores `given`: an
+ * explicit value can equal the default.
+ * @param ignored fields that may differ
+ */
+export function describeDifference(
+  existing: VolumeOptions,
+  wanted: VolumeOptions,
+  ignored: readonly string[] = [],
+): string | undefined {
+  const different = entries.find(
+    ([field]) => !ignored.includes(field) && !isDeepStrictEqual(existing[field], wanted[field]),
+  );
+  if (different === undefined) return undefined;
+  const [field, option] = different;
+  const [is, requested] = [existing[field], wanted[field]].map((value) => {
+    const text = textOf(option, value);
+    return Array.isArray(value) || text === '' ? quote(text, 200) : text;
+  });
+  return `${option.name} is ${is ?? ''}, requested ${requested ?? ''}`;
+}
+
+/** The options that `docker volume inspect` shows, by field. Leaves out empty texts. */
+export function inspectedOptions(volume: VolumeOptions): Partial<VolumeOptions> {
+  const shown = entries.filter(([field, option]) => option.isInspected === true && volume[field] !== '');
+  return Object.fromEntries(shown.map(([field]) => [field, volume[field]]));
+}
+
+/** Returns the texts of `-o` that create an equal volume. Leaves out what is the default on every host, and the origin of a clone. */
+export function formatOptions(spec: VolumeSpec): Record<string, string> {
+  // A resize by hand can pass the limit of `autogrow`, which a new volume would reject.
+  const autogrowBytes = spec.autogrowBytes < spec.sizeBytes ? 0 : spec.autogrowBytes;
+  const volume = { ...spec, autogrowBytes, from: '' };
+  const given = new Set<string>(spec.given);
+  const texts = entries
+    .filter(([field, { fallback }]) => given.has(field) || !isDeepStrictEqual(volume[field], fallback))
+    .map(([field, option]) => [option.name, textOf(option, volume[field])] as const);
+  // `parseSize` does not read the word that follows an odd size.
+  return Object.fromEntries(texts.map(([name, text]) => [name, text.replace(/^(\d+) bytes$/, '$1')]));
+}

@@ -1,0 +1,61 @@
+/**
+ * Marks an RBD pool or namespace as that of one cluster. Two clusters must not share it: each would take the other's images for
+ * orphans, and purge its trash.
+ */
+import type { Ctx } from '../../../../context.js';
+import { AppError } from '../../../../errors.js';
+import { type Ceph, CEPH_ERRNO, CephError, type CephOptions, type CephPool, poolArguments } from './ceph.js';
+
+const OBJECT = 'openebs.cluster';
+
+/** The mark of one pool. Each method throws like `Ceph.rbd`. */
+export class Ownership {
+  readonly #ceph: Pick<Ceph, 'run'>;
+  readonly #pool: CephPool;
+
+  constructor(ceph: Pick<Ceph, 'run'>, pool: CephPool) {
+    this.#ceph = ceph;
+    this.#pool = pool;
+  }
+
+  /** Returns the ID of the cluster; empty if none has marked the pool. */
+  async read(ctx: Ctx, options?: CephOptions): Promise<string> {
+    return (await this.#rados(ctx, ['get', OBJECT, '-'], options)).slice(0, 64);
+  }
+
+  /**
+   * Keeps a cluster that was believed to be lost from the images of its successor.
+   * @throws `conflict` if another cluster has marked the pool
+   */
+  async require(ctx: Ctx, cluster: string | null): Promise<void> {
+    if (['', cluster].includes(await this.read(ctx))) return;
+    const { name } = this.#pool;
+    const text = `Ceph pool ${name} now belongs to another cluster, so this one deletes and restores nothing there: remove it here with "docker openebs pool rm --force ${name}"`;
+    throw new AppError('conflict', text);
+  }
+
+  async claim(ctx: Ctx, cluster: string): Promise<void> {
+    await this.#rados(ctx, ['put', OBJECT, '-'], { input: cluster });
+  }
+
+  /** Needs the same rights as `claim`, but leaves the mark as it is. */
+  async tryWrite(ctx: Ctx): Promise<void> {
+    await this.#rados(ctx, ['put', `${OBJECT}.trial`, '-'], { input: 'trial' });
+    await this.#rados(ctx, ['rm', `${OBJECT}.trial`]);
+  }
+
+  /** Leaves the mark of another cluster. */
+  async release(ctx: Ctx, cluster: string): Promise<void> {
+    if ((await this.read(ctx)) === cluster) await this.#rados(ctx, ['rm', OBJECT]);
+  }
+
+  async #rados(ctx: Ctx, args: readonly string[], options?: CephOptions): Promise<string> {
+    const command = ['rados', ...poolArguments(this.#pool), ...args];
+    const result = await this.#ceph.run(ctx, this.#pool, command, options);
+    if (result.code === 0) return result.stdout.toString();
+    // `rados` exits with 1 for every error.
+    if (/error (getting|removing) .*\(2\) No such file/.test(result.stderr)) return '';
+    const code = Number(/\((\d+)\) [A-Z]/.exec(result.stderr)?.[1] ?? CEPH_ERRNO.EINVAL);
+    throw new CephError(this.#pool, { code, stderr: result.stderr });
+  }
+}

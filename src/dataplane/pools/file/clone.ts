@@ -1,0 +1,79 @@
+/** Makes the data of a new replica from a snapshot. The backing file appears by one rename, when it is complete and on the disk. */
+import { rename } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { syncPath } from '../../../lib/files.js';
+import { formatSize } from '../../../lib/size.js';
+import { rejectNewVolumeInMemory } from './disks/memory.js';
+import type { CloneSource } from '../snapshots.js';
+import type { Replica } from '../store.js';
+import { readBackingSize } from './identity.js';
+import { copyFile } from './keeper-jobs.js';
+import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
+import { requireDisk } from './pool-identity.js';
+import { type Pools, writeToPool } from './pool-probe.js';
+import { checkPool } from './pools.js';
+import { createReplicaDirectory } from './replica-directory.js';
+import { findData } from './snapshot-files.js';
+import type { Workshop } from './workshop.js';
+
+/** What a clone is made with. */
+export interface CloneParts {
+  readonly paths: Pools;
+  readonly workshop: Workshop;
+}
+
+/** Creates the data of a replica from a snapshot (`Snapshots.clone`). No other call may create that replica meanwhile. */
+export async function clone(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
+  const { paths } = parts;
+  await requireDisk(paths, replica.pool);
+  if ((await readBackingSize(paths, replica)) === null) await build(ctx, parts, replica, from);
+  const directory = paths.view(backingDirectory(paths, replica));
+  const sync = async () => {
+    await syncPath(directory);
+    await syncPath(path.dirname(directory));
+  };
+  await writeToPool(paths, replica.pool, sync, 'sync');
+}
+
+async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
+  const { paths, workshop } = parts;
+  const { pool, sizeBytes: leastBytes } = replica;
+  const { prepare, progress } = from;
+  const source = await findSource(paths, replica, from);
+  await checkPool(paths, pool);
+  await rejectNewVolumeInMemory(paths, pool);
+  await using workplace = await workshop.open(replica);
+  const { directory } = workplace;
+  const mode = replica.isThick ? 'thick' : 'share';
+  const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
+  await copy.synced(ctx);
+  const file = path.join(directory, BACKING_FILE);
+  if (prepare !== undefined) {
+    await prepare(file);
+    await writeToPool(paths, pool, () => syncPath(file), 'sync');
+  }
+  await createReplicaDirectory(ctx, paths, replica);
+  // Data may have come back from the trash during the copy. From now on it cannot, because the directory exists.
+  if ((await readBackingSize(paths, replica)) !== null) return;
+  await failPoint('before clone rename');
+  await writeToPool(paths, pool, () => rename(file, paths.view(backingFile(paths, replica))));
+  await failPoint('after clone rename');
+}
+
+async function findSource(paths: Pools, replica: Replica, { origin, name }: CloneSource): Promise<string> {
+  if (origin.pool !== replica.pool)
+    throw new AppError(
+      'invalid_argument',
+      `snapshot ${name} is in pool ${origin.pool}, so its clone cannot be in pool ${replica.pool}: leave out the option pool`,
+    );
+  const { file, snapshot } = await findData(paths, origin, name);
+  const { sizeBytes } = snapshot;
+  if (sizeBytes <= replica.sizeBytes) return file;
+  throw new AppError(
+    'invalid_argument',
+    `snapshot ${name} has ${formatSize(sizeBytes)}, so its clone cannot have ${formatSize(replica.sizeBytes)}: choose a larger size`,
+  );
+}

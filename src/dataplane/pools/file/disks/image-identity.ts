@@ -1,0 +1,121 @@
+/**
+ * Decides whether the file at the path of a pool's image is the one with its current data.
+ *
+ * A mounted pool keeps the file that it has opened, whatever happens to its path. So while it is mounted, the device and the inode of
+ * the two are compared. Devices get other numbers at a boot, so the host also notes the inode and the birth time of the file that it has
+ * mounted, and mounts no other one until somebody deletes that note.
+ */
+import type { BigIntStats } from 'node:fs';
+import { lstat, readFile } from 'node:fs/promises';
+import type { Ctx } from '../../../../context.js';
+import { AppError } from '../../../../errors.js';
+import { syncPath, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
+import { type HostFile, locateOnHost } from '../../../../lib/host-root.js';
+import { onDisk } from '../../../../lib/on-disk.js';
+import { runCommand } from '../../../command.js';
+import { makeDirectory } from '../../../directories.js';
+import type { HostPaths } from '../../../host-paths.js';
+import { deviceNumbers } from '../../../sysfs.js';
+import { imageNote, type PoolSource, sourceFile } from './sources.js';
+
+/** The heading in troubleshooting.md. */
+const HELP = '"The image of a pool was moved" in troubleshooting.md';
+/** The loop devices of plugin/roles/pool.c. */
+const IMAGE_LOOPS = { first: 2000, count: 256 };
+
+/** The file to which the path of an image leads now. */
+export interface ImageFile extends HostFile {
+  /** `MAJOR:MINOR INODE`, which identifies it until the next boot. Null: there is no such file. */
+  readonly identity: string | null;
+  /** Identifies it beyond a boot; empty if there is no such file. */
+  readonly birth: string;
+}
+
+/**
+ * Follows the path of an image.
+ * @throws `unavailable` if its disk does not answer
+ */
+export function findImage(paths: HostPaths, source: PoolSource): Promise<ImageFile> {
+  return onDisk(`the disk with the image of pool ${source.pool}`, async () => {
+    const file = await locateOnHost(paths.view, sourceFile(paths, source));
+    const found = await unlessMissing(lstat(file.inPlugin, { bigint: true }));
+    const identity =
+      found && `${deviceNumbers(found.dev).join(':')} ${String(BigInt.asUintN(64, found.ino))}`;
+    return { ...file, identity, birth: found === null ? '' : birthOf(found) };
+  });
+}
+
+/** True for a device that the plugin has made from an image. Somebody may have mounted another disk at the pool. */
+export function isImageDevice(device: string): boolean {
+  const index = Number(/^\/dev\/loop(\d+)$/.exec(device)?.[1]) - IMAGE_LOOPS.first;
+  return index >= 0 && index < IMAGE_LOOPS.count;
+}
+
+/** Identifies the file of a loop device, as in `ImageFile`. Null if it has none. */
+export async function identifyLoopFile(ctx: Ctx, device: string): Promise<string | null> {
+  const { stdout } = await runCommand(ctx, 'losetup', [
+    '--noheadings',
+    '--output',
+    'BACK-MAJ:MIN,BACK-INO',
+    device,
+  ]);
+  return /^\s*(\d+:\d+)\s+(\d+)\s*$/.exec(stdout)?.slice(1).join(' ') ?? null;
+}
+
+/** Returns the error for a pool that is mounted from another file than the one at the path of its image. */
+export function movedImageError(paths: HostPaths, source: PoolSource, device: string): AppError {
+  return new AppError(
+    'conflict',
+    `pool ${source.pool} is mounted from a file that is no longer at ${sourceFile(paths, source)}: somebody has moved, replaced or ` +
+      'deleted its image, or has mounted a disk over it. The plugin has stopped the writes of its volumes. Do not reboot or unmount ' +
+      `the pool: ${device} may have the only current data. Unmount that disk or put the same file back, or else save the data as in ${HELP}`,
+  );
+}
+
+/**
+ * Checks that an image may be mounted.
+ * @throws `unavailable` if it is missing, or is not the file that was mounted last
+ */
+export async function rejectOtherImage(
+  paths: HostPaths,
+  source: PoolSource,
+  image: ImageFile,
+): Promise<void> {
+  if (image.identity === null)
+    throw new AppError('unavailable', `its image ${image.onHost} is missing: mount its disk, or see ${HELP}`);
+  const note = imageNote(paths, source);
+  const [directory, file] = (await unlessMissing(readFile(paths.view(note), 'utf8')))?.split('\n') ?? [];
+  // In a copy of the whole state directory, all files are new ones.
+  if (file === undefined || directory !== (await identifyNotes(paths))) return;
+  if (isSameBirth(file, image.birth)) return;
+  throw new AppError(
+    'unavailable',
+    `${image.onHost} is not the file that this host has mounted last, and may lack the last writes. Bring that file back, for example ` +
+      `unmount the disk that hides it. If this one is a complete copy, or the other is lost, delete ${note}`,
+  );
+}
+
+/** Notes the file that is mounted, also for the time after a power failure. Writes nothing if that is known. */
+export async function noteImage(paths: HostPaths, source: PoolSource, image: ImageFile): Promise<void> {
+  await makeDirectory(paths, paths.poolImageIds);
+  const note = paths.view(imageNote(paths, source));
+  const text = `${await identifyNotes(paths)}\n${image.birth}\n`;
+  if ((await unlessMissing(readFile(note, 'utf8'))) === text) return;
+  await writeFileAtomic(note, text);
+  await syncPath(paths.view(paths.state));
+}
+
+async function identifyNotes(paths: HostPaths): Promise<string> {
+  return birthOf(await lstat(paths.view(paths.poolImageIds), { bigint: true }));
+}
+
+/** The inode number alone is not enough: the first file on each new disk has the same one. */
+function birthOf({ ino, birthtimeNs }: BigIntStats): string {
+  return `${String(BigInt.asUintN(64, ino))} ${String(birthtimeNs)}`;
+}
+
+/** Some file systems number their files anew at each mount, and a newer kernel can tell a birth time that the former one did not. */
+function isSameBirth(noted: string, found: string): boolean {
+  const [[notedInode, notedNs], [inode, bornNs]] = [noted.split(' '), found.split(' ')];
+  return notedNs === '0' || bornNs === '0' ? notedInode === inode : notedNs === bornNs;
+}

@@ -1,0 +1,73 @@
+/** Reads and changes the cluster's default for the backup options of volumes. */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { quote } from '../../lib/text.js';
+import { keys } from '../../cluster/state/keys.js';
+import { type BackupDefaultRecord, records } from '../../cluster/state/records.js';
+import type { Entry, State } from '../../cluster/state/state.js';
+import { unchanged } from '../../cluster/state/transaction.js';
+import { parseOption, volumeOptions } from '../../config/volume-options/options.js';
+import type { Repositories } from './repositories/repositories.js';
+
+/** Values by the names of their options. */
+export type OptionTexts = Readonly<Record<string, string>>;
+
+/** Where the default is, and what it refers to. */
+export interface DefaultsDeps {
+  readonly state: Pick<State, 'get' | 'transact'>;
+  readonly repositories: Pick<Repositories, 'get'>;
+}
+
+/** The options that the default has. */
+const FIELDS = ['backupSchedule', 'backupRepository', 'backupVerification'] as const;
+
+/** Returns the options that have a default. */
+export async function readBackupDefault(ctx: Ctx, { state }: DefaultsDeps): Promise<OptionTexts> {
+  return textsOf(decode(await state.get(ctx, keys.backupDefault)));
+}
+
+/**
+ * Changes these options of the default, and returns the result.
+ * @throws `invalid_argument`; `not_found` if the schedule would have no repository
+ */
+export async function changeBackupDefault(
+  ctx: Ctx,
+  deps: DefaultsDeps,
+  options: OptionTexts,
+): Promise<OptionTexts> {
+  const key = keys.backupDefault;
+  const changes = Object.fromEntries(Object.entries(options).map(parseChange));
+  for (;;) {
+    const entry = await deps.state.get(ctx, key);
+    const changed = { ...decode(entry), ...changes, since: new Date().toISOString() };
+    if (changed.backupRepository !== '' || !['', 'none'].includes(changed.backupSchedule))
+      await deps.repositories.get(ctx, changed.backupRepository);
+    const then = [{ put: key, value: records.backupDefault.encode(changed) }];
+    if ((await deps.state.transact(ctx, { if: [unchanged(key, entry)], then })).ok) return textsOf(changed);
+  }
+}
+
+function parseChange([name, text]: readonly [string, string]): readonly [string, string] {
+  const field = FIELDS.find((one) => volumeOptions[one].name === name);
+  if (field !== undefined) return [field, parseOption(volumeOptions[field], text)];
+  const allowed = FIELDS.map((one) => volumeOptions[one].name).join(', ');
+  throw new AppError(
+    'invalid_argument',
+    `option ${quote(name)} has no default for backups; allowed: ${allowed}`,
+  );
+}
+
+function decode(entry: Entry | null): BackupDefaultRecord {
+  return records.backupDefault.decode(
+    keys.backupDefault,
+    entry?.value ?? JSON.stringify({ schema: 1, since: '' }),
+  );
+}
+
+function textsOf(record: BackupDefaultRecord): OptionTexts {
+  const set = FIELDS.filter((field) => record[field] !== '');
+  return {
+    backup: 'none',
+    ...Object.fromEntries(set.map((field) => [volumeOptions[field].name, record[field]])),
+  };
+}

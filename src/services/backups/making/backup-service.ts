@@ -1,0 +1,187 @@
+/** Carries out the commands that make backups. It works on any host. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
+import { AppError } from '../../../errors.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { few } from '../../../lib/text.js';
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { parseProjectName } from '../../projects/manifest.js';
+import { findVolume, runningController } from '../../snapshots/hosts.js';
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import { withReleasedDrops } from '../../../volumes/records/backup-health.js';
+import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { MakingDeps } from './deps.js';
+import { findProject, type FoundProject } from './projects.js';
+import { type BackupCheckpoint, type BackupParameters, backupParameters, parseCheckpoint } from './run.js';
+
+/** Names what to back up. */
+export interface BackupSubject {
+  readonly type: 'volume' | 'project';
+  readonly name: string;
+}
+
+/** Asks for a backup. */
+export interface NewBackup extends BackupSubject {
+  /** By default, the one that the options of the volumes name. */
+  readonly repository?: string | undefined;
+  /** The backup fails if writers are expected to wait for longer. */
+  readonly maxHoldMs?: number | undefined;
+  /** A project may lack files that its last backup has. */
+  readonly allowsMissingFiles?: boolean | undefined;
+}
+
+/** What a backup has made. */
+export interface BackupResult extends Pick<BackupCheckpoint, 'backups' | 'notes'> {
+  readonly repository: string;
+}
+
+/** The volumes of a subject, and the host for its operation. */
+interface Located {
+  readonly node: string;
+  readonly volumes: readonly string[];
+}
+
+const projectRoute: RequestRoute<string, FoundProject> = {
+  name: 'backup-find-project',
+  action: 'look for the project on',
+  input: z.string(),
+  output: z.object({ name: z.string(), hasContainers: z.boolean(), volumes: z.array(z.string()) }),
+  timeoutMs: 20_000,
+};
+
+/** Begins the backups that users ask for. */
+export class BackupService {
+  readonly #deps: MakingDeps;
+  readonly #kind: OperationKind<BackupParameters>;
+  readonly #turns = new KeyedMutex();
+
+  constructor(life: Ctx, deps: MakingDeps, kind: OperationKind<BackupParameters>) {
+    this.#deps = deps;
+    this.#kind = kind;
+    deps.link.serveRequest(life, projectRoute, (ctx, { input }) => findProject(ctx, deps, input));
+  }
+
+  /**
+   * Checks a request, and returns what its snapshot costs; null if that backup runs already.
+   * @throws as `begin`
+   */
+  async estimate(ctx: Ctx, request: NewBackup): Promise<SnapshotCost | null> {
+    const { volumes } = await this.#locate(ctx, request);
+    const running = await this.#findRunning(ctx, request, await this.#repositoryFor(ctx, request, volumes));
+    return running ? null : this.#deps.snapshots.estimate(ctx, volumes);
+  }
+
+  /**
+   * Begins the backup, or returns the same one if it runs already.
+   * @throws `not_found` for a missing volume, project or repository; `unavailable` if the host with the data does not run
+   */
+  async begin(ctx: Ctx, request: NewBackup): Promise<OperationRecord> {
+    const { allowsMissingFiles, maxHoldMs, name, type } = request;
+    const { node, volumes } = await this.#locate(ctx, request);
+    const repository = await this.#repositoryFor(ctx, request, volumes);
+    const parameters = {
+      repository,
+      maxHoldMs,
+      allowsMissingFiles,
+      project: type === 'project' ? name : undefined,
+    };
+    return this.#turns.run(name, ctx.signal, async () => {
+      const running = await this.#findRunning(ctx, request, repository);
+      return (
+        running ?? this.#deps.operations.begin(ctx, this.#kind, { subject: name, volumes, node, parameters })
+      );
+    });
+  }
+
+  /**
+   * Returns what the operation with this ID has made.
+   * @throws `not_found`
+   */
+  async resultOf(ctx: Ctx, id: string): Promise<BackupResult> {
+    const { checkpoint, parameters } = await this.#deps.operations.get(ctx, id);
+    const { backups, notes } = parseCheckpoint(checkpoint);
+    return { repository: backupParameters.parse(parameters).repository, backups, notes };
+  }
+
+  /**
+   * Lets the schedule of a volume remove the backups that it keeps because of a sharp drop in size. Removes nothing itself.
+   * @param isForGood later drops do not count either
+   * @throws `not_found`
+   */
+  async release(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
+    const volume = await findVolume(ctx, this.#deps, { name });
+    await this.#deps.records.change(ctx, volume, (now) => ({
+      ...now,
+      backups: withReleasedDrops(now.backups, isForGood),
+    }));
+  }
+
+  async #findRunning(
+    ctx: Ctx,
+    { name, type }: BackupSubject,
+    repository: string,
+  ): Promise<OperationRecord | undefined> {
+    return (await this.#deps.operations.list(ctx)).find(({ ending, kind, parameters, state, subject }) => {
+      if (state !== 'running' || ending !== null || kind !== this.#kind.name || subject !== name)
+        return false;
+      const begun = backupParameters.parse(parameters);
+      return begun.repository === repository && (begun.project !== undefined) === (type === 'project');
+    });
+  }
+
+  async #locate(ctx: Ctx, { name, type }: BackupSubject): Promise<Located> {
+    if (type === 'volume')
+      return {
+        node: runningController(this.#deps, await findVolume(ctx, this.#deps, { name })),
+        volumes: [name],
+      };
+    const located = await this.#locateProject(ctx, parseProjectName(name));
+    if (located.volumes.length > 0) return located;
+    const text = `project ${name} has no openebs volumes, so its backup would have no data: "docker openebs project import ${name}" converts its local volumes`;
+    throw new AppError('conflict', text);
+  }
+
+  /** A host that has only the volumes counts if no host has containers: the project may be down. */
+  async #locateProject(ctx: Ctx, name: string): Promise<Located> {
+    const { link, liveness, node: self, records } = this.#deps;
+    const ask = async (node: string) => ({ node, ...(await link.request(ctx, node, projectRoute, name)) });
+    const here = await ask(self);
+    if (here.hasContainers) return here;
+    const others = records.nodes().filter((node) => node !== self && !isUnavailable(liveness, node));
+    const answers = await Promise.allSettled(others.map(ask));
+    const all = [here, ...answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))];
+    const running = all.filter(({ hasContainers }) => hasContainers);
+    if (running.length > 1) {
+      const hosts = few(running.map(({ node }) => records.nodeName(node)));
+      throw new AppError(
+        'conflict',
+        `the hosts ${hosts} each have a project ${name}: run the command on one of them`,
+      );
+    }
+    const found = running[0] ?? all.find(({ volumes }) => volumes.length > 0);
+    if (found) return found;
+    throw new AppError(
+      'not_found',
+      `no host that answers has a Compose project ${name}: "docker compose ls -a" lists those of a host`,
+    );
+  }
+
+  async #repositoryFor(ctx: Ctx, request: NewBackup, volumes: readonly string[]): Promise<string> {
+    const { records, repositories } = this.#deps;
+    const names = new Set<string>();
+    for (const name of volumes) {
+      const { repository } = backupPlanOf(
+        await findVolume(ctx, this.#deps, { name }),
+        records.backupDefault(),
+      );
+      names.add((await repositories.get(ctx, request.repository ?? repository)).name);
+    }
+    const [only = '', ...more] = names;
+    if (more.length === 0) return only;
+    const text = `the volumes of project ${request.name} have different repositories (${few([...names])}): choose one with --repo`;
+    throw new AppError('invalid_argument', text);
+  }
+}

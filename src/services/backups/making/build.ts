@@ -1,0 +1,27 @@
+/** Puts the parts together that make backups. */
+import type { Ctx } from '../../../context.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { BackupService } from './backup-service.js';
+import type { MakingDeps } from './deps.js';
+import { manualBackupKind, scheduledBackupKind } from './kinds.js';
+import { serveLabeledContainers } from './labeled-containers.js';
+import { BackupSchedules } from './schedules.js';
+import { serveUploads } from './upload.js';
+
+/** What the rest of the plugin gets. */
+export interface Making {
+  readonly service: BackupService;
+  readonly schedules: BackupSchedules;
+  /** For the runner. */
+  readonly kinds: readonly OperationKind[];
+}
+
+/** Builds the parts, and serves other hosts until the signal aborts. */
+export function startMaking(life: Ctx, deps: MakingDeps): Making {
+  const [manual, scheduled] = [manualBackupKind(deps), scheduledBackupKind(deps)];
+  serveLabeledContainers(life, deps);
+  serveUploads(life, deps);
+  const schedules = new BackupSchedules(deps, scheduled);
+  schedules.serve(life);
+  return { service: new BackupService(life, deps, manual), schedules, kinds: [manual, scheduled] };
+}

@@ -1,0 +1,45 @@
+/** What the files that make backups work with. */
+import type { Jobs } from '../../../dataplane/jobs/jobs.js';
+import type { RunInContainer } from '../../../docker/container-commands.js';
+import type { Engine } from '../../../docker/engine.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { Link } from '../../../cluster/link/link.js';
+import type { Operations } from '../../../operations/operations.js';
+import type { VolumeUsers } from '../../../operations/volume-users.js';
+import type { ProjectRequests } from '../../projects/project-requests.js';
+import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
+import type { SnapshotService } from '../../snapshots/snapshot-service.js';
+import type { State } from '../../../cluster/state/state.js';
+import type { VolumeDeps } from '../../../volumes/deps.js';
+import type { Integrity } from '../repositories/integrity.js';
+import type { Repositories } from '../repositories/repositories.js';
+import type { AllowedRepositories } from '../restic/allowed-repositories.js';
+import type { Restic } from '../restic/restic.js';
+import type { BackupReports } from '../watch/backup-reports.js';
+import type { Notifications } from '../watch/notifications.js';
+
+/** The parts of this host. */
+export interface MakingDeps extends Pick<
+  VolumeDeps,
+  'node' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'store'
+> {
+  readonly state: Pick<State, 'get' | 'transact'>;
+  readonly link: Link;
+  readonly operations: Operations;
+  readonly restic: Restic;
+  readonly repositories: Repositories;
+  readonly allowed: Pick<AllowedRepositories, 'rejectForHostFiles'>;
+  readonly integrity: Pick<Integrity, 'check'>;
+  readonly reports: BackupReports;
+  readonly notifications: Pick<Notifications, 'list'>;
+  readonly snapshots: Pick<SnapshotService, 'estimate'>;
+  readonly privateSnapshots: PrivateSnapshots;
+  readonly users: Pick<VolumeUsers, 'stop' | 'start'>;
+  readonly containers: Pick<Engine, 'containers' | 'runningUsers' | 'stopContainer'>;
+  readonly engine: ProjectEngine;
+  readonly runInContainer: RunInContainer;
+  readonly projects: Pick<ProjectRequests, 'describe'>;
+  readonly jobs: Jobs;
+  /** For how long a scheduled backup may hold writers. */
+  readonly maxHoldMs: number;
+}

@@ -1,0 +1,187 @@
+/** The operations `backup` and `scheduled backup`. They run on the host of their project, or else on that with the data. */
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { periodNumber } from '../../../lib/time-schedule.js';
+import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { records as codecs } from '../../../cluster/state/records.js';
+import { unchanged } from '../../../cluster/state/transaction.js';
+import { releasedUpTo } from '../../../volumes/records/backup-health.js';
+import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import type { Backup } from '../format.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
+import { isRestoringFrom } from '../restore/restore-kinds.js';
+import type { MakingDeps } from './deps.js';
+import { dropsOf, dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
+import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
+
+type Running = RunningOperation<BackupParameters>;
+
+const common = {
+  parameters: backupParameters,
+  isForAnyHost: true,
+  waitsItsTurn: true,
+  reservesItself: true,
+  endsWithItsHost: true,
+};
+
+/** Returns the kind of operation for a backup that a user has asked for. */
+export function manualBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
+  const backUp = (ctx: Ctx, running: Running) =>
+    new BackupRun(deps, running, 'manual').backUp(ctx, () =>
+      Promise.resolve(running.volumes.map((key) => ({ key }))),
+    );
+  return {
+    ...common,
+    name: 'backup',
+    steps: [{ name: 'backing up', run: backUp }],
+    undo: (ctx, running) => undo(ctx, deps, running),
+  };
+}
+
+/** Returns the kind of operation that backs up those of its volumes that are due, and applies their retention. */
+export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
+  return {
+    ...common,
+    name: 'scheduled backup',
+    steps: [
+      { name: 'backing up', run: (ctx, running) => backUpDue(ctx, deps, running) },
+      {
+        name: 'checking the repository, and removing old backups',
+        run: (ctx, running) => removeOld(ctx, deps, running),
+      },
+    ],
+    undo: (ctx, running) => undo(ctx, deps, running),
+  };
+}
+
+/** The repository is read first, so that one that fails stops no container. */
+async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  const repository = await deps.repositories.get(ctx, running.parameters.repository);
+  const { dueAt, project } = running.parameters;
+  const now = new Date(dueAt ?? Date.now());
+  await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
+    const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
+    return (await scheduledVolumes(ctx, deps, running, repository)).flatMap((scheduled): RunVolume[] => {
+      const { id, name } = scheduled.volume;
+      const place = dueBackup(earlier, scheduled, now, project !== undefined);
+      return place ? [{ key: { id, name }, place }] : [];
+    });
+  });
+  const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
+  for (const volume of running.volumes)
+    await deps.records
+      .change(ctx, volume, (record) => ({ ...record, scheduledBackup }))
+      .catch((reason: unknown) => {
+        if (!hasCode(reason, 'not_found')) throw reason;
+      });
+}
+
+/** The backup is safe by now, so the operation succeeds anyway. The next run tries again. */
+async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  const run = new BackupRun(deps, running, 'schedule');
+  let failure: string | null = null;
+  try {
+    if (!(await removeExpired(ctx, deps, running, run))) return;
+  } catch (err) {
+    ctx.signal.throwIfAborted();
+    ctx.log.warn({ operation: running.id, err }, 'cannot remove old backups');
+    const { message } = AppError.from(err);
+    await run.note(ctx, [`old backups stay: ${message}`]);
+    // The owner of an append-only repository wants that.
+    if (!hasProblem(err, 'append-only')) failure = message;
+  }
+  await deps.reports.retentionEnded(ctx, running.volumes, failure);
+}
+
+/** Returns false if it is not the time for that. */
+async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: BackupRun): Promise<boolean> {
+  const { operations, repositories, restic } = deps;
+  const repository = await repositories.get(ctx, running.parameters.repository);
+  const all = await restic.list(ctx, repository);
+  // Only a new backup makes an old one expire.
+  if (!all.some((backup) => backup.run === run.id)) return false;
+  for (const scheduled of await scheduledVolumes(ctx, deps, running, repository))
+    await deps.reports.dropsFound(ctx, scheduled.volume, repository, dropsOf(all, scheduled));
+  // In a damaged repository, an old backup may be the only one that can be restored.
+  await deps.integrity.check(ctx, repository);
+  const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
+  const volumes = await scheduledVolumes(ctx, deps, running, repository);
+  // Only a verification finds changed bytes, which new backups can share with the one that has failed it.
+  const unverified = volumes.filter(({ volume }) => volume.backups?.verifyFailure !== undefined);
+  await run.note(
+    ctx,
+    unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
+  );
+  const trusted = volumes.filter((one) => !unverified.includes(one));
+  const expired = expiredBackups(all, trusted, { id: run.id, hasReplaced });
+  if (expired.length === 0) return true;
+  // A restore takes no lock, and may be reading the oldest backup.
+  if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
+    await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
+    return false;
+  }
+  await restic.forget(
+    ctx,
+    repository,
+    expired.map(({ id }) => id),
+  );
+  if (!(await takeTurnToPrune(ctx, deps, repository))) return true;
+  await restic.prune(ctx, repository).catch(async (reason: unknown) => {
+    // Otherwise the next runs would skip the prune, and take that for a success.
+    if (!hasProblem(reason, 'append-only'))
+      await deps.state.transact(ctx, { if: [], then: [{ delete: keys.prune(repository.id) }] });
+    throw reason;
+  });
+  return true;
+}
+
+function isOf({ id }: Running, { run }: Backup): boolean {
+  return run === id || run.startsWith(`${id}-`);
+}
+
+/** Reads the schedules now, because the user may have raised a number during the upload. */
+async function scheduledVolumes(
+  ctx: Ctx,
+  { records, state }: MakingDeps,
+  running: Running,
+  repository: Repository,
+): Promise<ScheduledVolume[]> {
+  const entry = await state.get(ctx, keys.backupDefault);
+  const defaults = entry && codecs.backupDefault.decode(entry.key, entry.value);
+  const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
+  return found.flatMap((volume, index) =>
+    volume && volume.id === running.volumes[index]?.id
+      ? {
+          volume,
+          schedule: backupPlanOf(volume, defaults).schedule,
+          releasedUpTo: releasedUpTo(volume.backups, repository.id),
+        }
+      : [],
+  );
+}
+
+/** All backups wait for a prune, so the cluster begins only one a day. */
+async function takeTurnToPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
+  const [key, now] = [keys.prune(repository.id), new Date()];
+  const entry = await state.get(ctx, key);
+  const last = entry && new Date(codecs.prune.decode(key, entry.value).at);
+  if (last && periodNumber('daily', last) === periodNumber('daily', now)) return false;
+  const value = codecs.prune.encode({ schema: 1, at: now.toISOString() });
+  return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
+}
+
+async function undo(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  const run = new BackupRun(deps, running, 'manual');
+  await run.cleanUp(ctx);
+  // A repository that does not answer must not keep the operation from its end.
+  await run.disownOpenUpload(ctx).catch(async (reason: unknown) => {
+    ctx.signal.throwIfAborted();
+    await run.note(ctx, [
+      `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
+    ]);
+  });
+  const { ending, error, subject } = await deps.operations.get(ctx, running.id);
+  if (ending === 'failed')
+    await deps.reports.backupFailed(ctx, { subject, volumes: running.volumes, reason: error });
+}

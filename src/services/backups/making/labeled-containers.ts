@@ -1,0 +1,163 @@
+/** Does what the labels of containers ask for around the snapshot of a backup, on whichever host they run. */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { asText } from '../../../lib/json.js';
+import { few } from '../../../lib/text.js';
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { MakingDeps } from './deps.js';
+import { type LabeledCommand, type Phase, type Wishes, wishesOf } from './labels.js';
+
+/** Checks a `UsingHost`. */
+export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.string()).min(1) });
+/** A host, with the names of the volumes that it uses. */
+export type UsingHost = z.infer<typeof usingHostShape>;
+
+const texts = z.array(z.string());
+const preparedShape = z.object({ stop: texts, notes: texts, flaws: texts });
+/** The IDs of the containers to stop for the snapshot, what users should know, and why the backup will not be what they have asked for. */
+type Prepared = z.infer<typeof preparedShape>;
+
+const beforeRoute: RequestRoute<string[], Prepared> = {
+  name: 'backup-before',
+  action: 'prepare the containers on',
+  input: usingHostShape.shape.volumes,
+  output: preparedShape,
+};
+
+/** Answers with the problems. */
+const afterRoute: RequestRoute<string[], string[]> = {
+  name: 'backup-after',
+  action: 'run the commands after a backup on',
+  input: usingHostShape.shape.volumes,
+  output: z.array(z.string()),
+};
+
+/** The volumes are reserved meanwhile, so a command that hangs must not be awaited for ever. */
+const COMMAND_MS = 3_600_000;
+
+interface Labeled extends Wishes {
+  readonly id: string;
+  readonly name: string;
+  readonly hasImage: boolean;
+}
+
+/** Lets the backups of all hosts reach the containers of this one. */
+export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
+  deps.link.serveRequest(life, beforeRoute, async (ctx, { input }) => {
+    const users = await findLabeled(ctx, deps, input);
+    for (const user of users) await runCommand(ctx, deps, user, 'pre');
+    for (const { id, stop } of users) if (stop === 'for good') await deps.containers.stopContainer(ctx, id);
+    const stop = users.filter((user) => user.stop === 'for the snapshot').map(({ id }) => id);
+    const unheard = users.filter(({ ignored }) => ignored.length > 0);
+    return {
+      stop,
+      notes: unheard.filter(({ hasImage }) => hasImage).map(noteOnIgnored),
+      flaws: unheard.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
+    };
+  });
+  deps.link.serveRequest(life, afterRoute, async (ctx, { input }) => {
+    const problems: string[] = [];
+    for (const user of await findLabeled(ctx, deps, input))
+      await runCommand(ctx, deps, user, 'post').catch((reason: unknown) =>
+        problems.push(AppError.from(reason).message),
+      );
+    return problems;
+  });
+}
+
+/** Returns the hosts that have these volumes attached. */
+export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRecord[]): UsingHost[] {
+  return [...Map.groupBy(volumes, (volume) => records.usedBy(volume))].flatMap(([node, used]) =>
+    node === undefined ? [] : { node, volumes: used.map(({ name }) => name) },
+  );
+}
+
+/**
+ * Runs the commands that come before the snapshot, and then stops containers. Call `resumeContainers` afterwards, also if this fails.
+ */
+export async function prepareContainers(
+  ctx: Ctx,
+  deps: MakingDeps,
+  operation: string,
+  hosts: readonly UsingHost[],
+): Promise<Omit<Prepared, 'stop'>> {
+  const prepared: (Prepared & UsingHost)[] = [];
+  for (const host of hosts)
+    prepared.push({ ...host, ...(await deps.link.request(ctx, host.node, beforeRoute, host.volumes)) });
+  for (const { node, stop, volumes } of prepared)
+    if (stop.length > 0) await deps.users.stop(ctx, node, { operation, volumes, only: stop });
+  return { notes: prepared.flatMap(({ notes }) => notes), flaws: prepared.flatMap(({ flaws }) => flaws) };
+}
+
+/**
+ * Starts the stopped containers, and then runs the commands that come after the snapshot.
+ * @returns the problems, which must not prevent the upload
+ */
+export async function resumeContainers(
+  ctx: Ctx,
+  deps: MakingDeps,
+  operation: string,
+  hosts: readonly UsingHost[],
+): Promise<string[]> {
+  const problems = await deps.users.start(
+    ctx,
+    operation,
+    hosts.map(({ node }) => node),
+  );
+  for (const { node, volumes } of hosts) {
+    const running = deps.link.request(ctx, node, afterRoute, volumes);
+    problems.push(...(await running.catch((reason: unknown) => [AppError.from(reason).message])));
+  }
+  ctx.signal.throwIfAborted();
+  return problems;
+}
+
+async function findLabeled(
+  ctx: Ctx,
+  { containers, engine }: MakingDeps,
+  volumes: readonly string[],
+): Promise<Labeled[]> {
+  const labeled: Labeled[] = [];
+  for (const { id, name } of await containers.runningUsers(ctx, volumes)) {
+    const container = await engine.inspect(ctx, 'containers', id);
+    if (container === null) continue;
+    const image = await engine.inspect(ctx, 'images', asText(container['Image']));
+    labeled.push({ id, name, hasImage: image !== null, ...wishesOf(container, image) });
+  }
+  return labeled;
+}
+
+async function runCommand(ctx: Ctx, deps: MakingDeps, user: Labeled, phase: Phase): Promise<void> {
+  const command = user[phase];
+  if (command === null) return;
+  const limited = withDeadline(ctx, COMMAND_MS);
+  const code = await deps
+    .runInContainer(limited, { ...command, container: user.id })
+    .catch((reason: unknown) => {
+      ctx.signal.throwIfAborted();
+      const why = limited.signal.aborted ? 'it did not end within an hour' : AppError.from(reason).message;
+      throw commandError(user, command, why);
+    });
+  if (code !== 0)
+    throw commandError(
+      user,
+      command,
+      code === null ? 'the container has ended' : `exit code ${String(code)}`,
+    );
+}
+
+/** Leaves out the command, which often has a password. */
+function commandError({ name }: Labeled, { label }: LabeledCommand, why: string): AppError {
+  const text = `the command in the label ${label} of container ${name} has failed (${why}): try it with "docker exec ${name} /bin/sh -c COMMAND"`;
+  return new AppError('conflict', text);
+}
+
+function noteOnIgnored({ ignored, name }: Labeled): string {
+  return `ignored: ${few(ignored)} of container ${name}, because its image may have set that: give the container a label with another value`;
+}
+
+function describeMissingImage({ ignored, name }: Labeled): string {
+  return `${few(ignored)} of container ${name} had no effect, because its image is gone and may have set that: recreate the container`;
+}

@@ -1,0 +1,193 @@
+/** Finds what belongs to a Compose project on this host, and reads it for a backup. */
+import { mkdir } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { boundPathsOf } from '../../../docker/container-spec.js';
+import type { ComposeSource } from '../../../lib/compose-source.js';
+import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
+import { asList, asText } from '../../../lib/json.js';
+import { notesOnData } from '../../projects/draft.js';
+import {
+  configurationShape,
+  isProjectName,
+  ownVolumeNames,
+  type ProjectObjects,
+  type SavedFile,
+} from '../../projects/manifest.js';
+import { observeProject } from '../../projects/observation.js';
+import type { ProjectDescription } from '../format.js';
+import { referencesOf } from '../../projects/compose-references.js';
+import type { MakingDeps } from './deps.js';
+import { readHostFiles } from './host-files.js';
+
+/** A project on one host. */
+export interface FoundProject {
+  readonly name: string;
+  readonly hasContainers: boolean;
+  /** Names of its openebs volumes. */
+  readonly volumes: readonly string[];
+}
+
+/** What the backup of a project has besides its volumes. It contains secrets. */
+export interface ReadProject {
+  readonly description: Omit<ProjectDescription, 'volumes'>;
+  /** The paths that the project names or may have, and that are missing, too large, or no regular files. */
+  readonly unreadFiles: readonly string[];
+  /** What the backup does not have, for users. */
+  readonly notes: readonly string[];
+}
+
+const projectSourceShape = configurationShape.shape.source.extend({
+  /** The paths of the host that its containers mount. */
+  boundPaths: z.array(z.string()).default([]),
+});
+type ProjectSource = z.infer<typeof projectSourceShape>;
+
+/** As for project snapshots, whose command also restores these files. */
+const MAX_BYTES = 2 * 2 ** 20;
+/** Compose files can name each other. */
+const MAX_DEPTH = 5;
+
+/** Describes a project, also one that this host does not have. */
+export async function findProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<FoundProject> {
+  const objects = await observeProject(ctx, deps, name);
+  return { name, hasContainers: objects.containers.length > 0, volumes: ownVolumeNames(objects) };
+}
+
+/** Returns the project of this host to which a volume belongs: by its label, or else by its containers. */
+export async function projectOfVolume(
+  ctx: Ctx,
+  deps: MakingDeps,
+  volume: string,
+): Promise<FoundProject | null> {
+  const labeled = asText(labelsOf(await deps.engine.inspect(ctx, 'volumes', volume))[PROJECT_LABEL]);
+  const users = (await deps.containers.containers(ctx)).filter(({ volumes }) => volumes.includes(volume));
+  const names = new Set([labeled, ...users.map(({ project = '' }) => project)].filter(isProjectName));
+  for (const name of names) {
+    const project = await findProject(ctx, deps, name);
+    if (project.volumes.includes(volume)) return project;
+  }
+  return null;
+}
+
+/** Reads the files and the images of a project. */
+export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<ReadProject> {
+  const objects = await observeProject(ctx, deps, name);
+  const { boundPaths, ...source } = await findSource(ctx, deps, name, objects);
+  const reader = new FileReader(deps);
+  await reader.readProject(ctx, source, boundPaths);
+  const { files, notes } = reader;
+  const isKept = (file: string) => files.some((one) => one.path === file);
+  const missing = [...source.files, ...source.envFiles].filter((file) => !isKept(file));
+  const configuration = {
+    source,
+    files,
+    services: null,
+    volumes: objects.volumes.map((volume) => volume.name),
+  };
+  const images = await imagesOf(ctx, deps, objects);
+  return {
+    description: { schema: 1, name, host: deps.records.nodeName(deps.node), configuration, images },
+    unreadFiles: [...reader.tried].filter((file) => !isKept(file)),
+    notes: [
+      ...notesOnData(objects, isKept),
+      ...(source.files.length === 0
+        ? ['not kept: the Compose files, which no container names while the project uses an openebs volume']
+        : []),
+      ...missing.map((file) => `not kept: ${file}, which was not found on its host`),
+      ...notes,
+    ],
+  };
+}
+
+/** After `compose down`, no container names the files. So this host remembers what its containers have last said. */
+async function findSource(
+  ctx: Ctx,
+  { paths, projects }: MakingDeps,
+  name: string,
+  { containers, volumes }: ProjectObjects,
+): Promise<ProjectSource> {
+  const { source } = await projects.describe(ctx, name);
+  const file = paths.view(path.join(paths.cache, 'project-sources', `${name}.json`));
+  const known = await readJsonFile(file, projectSourceShape, 'damaged').catch(() => null);
+  // Any host can ask for a backup, and can restore a volume with the label of any project. So only a mount counts.
+  const isUnrelated = containers.length > 0 && !volumes.some(({ id, isMounted }) => id !== null && isMounted);
+  if (source.files.length === 0 || isUnrelated)
+    return known ?? { ...source, files: [], envFiles: [], boundPaths: [] };
+  const boundPaths =
+    containers.length > 0 ? containers.flatMap(({ spec }) => boundPathsOf(spec)) : (known?.boundPaths ?? []);
+  await remember(file, { ...source, boundPaths });
+  return { ...source, boundPaths };
+}
+
+/** Ignores failures: a full disk is no reason to skip a backup. */
+async function remember(file: string, value: object): Promise<void> {
+  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
+    .then(() => writeFileAtomic(file, JSON.stringify(value)))
+    .catch(() => undefined);
+}
+
+async function imagesOf(
+  ctx: Ctx,
+  { engine }: MakingDeps,
+  { containers }: ProjectObjects,
+): Promise<ProjectDescription['images']> {
+  const used = new Map(containers.map(({ image }) => [`${image.reference} ${image.id}`, image]));
+  return Promise.all(
+    Array.from(used.values(), async (image) => {
+      const inspected = await engine.inspect(ctx, 'images', image.id);
+      return { ...image, digests: asList(inspected?.['RepoDigests']).map(asText) };
+    }),
+  );
+}
+
+/** Collects the files of one project, the most important ones first. */
+class FileReader {
+  readonly files: SavedFile[] = [];
+  readonly notes: string[] = [];
+  readonly tried = new Set<string>();
+  readonly #deps: MakingDeps;
+  #leftBytes = MAX_BYTES;
+
+  constructor(deps: MakingDeps) {
+    this.#deps = deps;
+  }
+
+  async readProject(
+    ctx: Ctx,
+    { directory, envFiles, files }: ComposeSource,
+    boundPaths: readonly string[],
+  ): Promise<void> {
+    if (files.length === 0) return;
+    const others = envFiles.length > 0 ? [...envFiles] : [path.resolve('/', directory, '.env')];
+    let composeFiles = files;
+    for (let depth = 0; depth < MAX_DEPTH; depth += 1) {
+      const references = (await this.#read(ctx, composeFiles)).map((file) => {
+        const text = Buffer.from(file.copy?.base64 ?? '', 'base64').toString();
+        return referencesOf(text, depth === 0 ? directory : path.dirname(file.path));
+      });
+      others.push(...references.flatMap(({ otherFiles }) => otherFiles));
+      composeFiles = references.flatMap((one) => one.composeFiles);
+    }
+    // Such as the configuration of a web server.
+    const bound = boundPaths.filter((file) => file.startsWith(`${directory}/`));
+    await this.#read(ctx, [...others, ...bound]);
+  }
+
+  async #read(ctx: Ctx, paths: readonly string[]): Promise<readonly SavedFile[]> {
+    const fresh = [...new Set(paths)].filter((file) => !this.tried.has(file));
+    for (const file of fresh) this.tried.add(file);
+    const { files, tooLarge } = await readHostFiles(ctx, this.#deps.jobs, fresh, this.#leftBytes);
+    for (const { copy } of files) this.#leftBytes -= Buffer.byteLength(copy?.base64 ?? '', 'base64');
+    this.files.push(...files);
+    this.notes.push(
+      ...tooLarge.map((file) => `not kept: ${file}, because the files of a project may have 2 MiB together`),
+      ...fresh
+        .filter((file) => file.includes('$'))
+        .map((file) => `not kept: ${file}, whose path has a variable`),
+    );
+    return files;
+  }
+}

@@ -1,0 +1,332 @@
+/**
+ * One run of a backup: it takes a private snapshot of its volumes at one point in time, uploads each, and last the files of their
+ * project. The snapshot survives no crash, so an interrupted run begins again; restic then sends only what the repository lacks.
+ *
+ * INVARIANTS
+ * - The volumes are reserved only from the first command of a container to the last one, not during the upload.
+ * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the cleanup resumes them.
+ * - The checkpoint names an upload until restic has said how it has ended. What it has saved otherwise may lack files, and is disowned.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import type { RunningOperation } from '../../../operations/operation.js';
+import { isProjectName } from '../../projects/manifest.js';
+import { findVolume, keyOf } from '../../snapshots/hosts.js';
+import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/private-snapshots.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { lineageOf } from '../../../volumes/records/backup-plan.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import { isRestoring } from '../../../volumes/records/volume.js';
+import type { Backup, BackupIdentity } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+import type { VolumeBackup } from '../watch/backup-reports.js';
+import type { MakingDeps } from './deps.js';
+import { prepareContainers, resumeContainers, usingHostShape, usingHostsOf } from './labeled-containers.js';
+import { type ReadProject, readProject } from './projects.js';
+import type { SeriesPlace } from './retention.js';
+import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
+import { rejectVanishedFiles } from './vanished-files.js';
+
+/** Checks `BackupParameters`. */
+export const backupParameters = z.object({
+  /** Name of the repository. */
+  repository: z.string(),
+  /** The backup also has the files of this project, which is on the host of the operation. */
+  project: z.string().refine(isProjectName).optional(),
+  /** It fails if writers are expected to wait for longer. */
+  maxHoldMs: z.number().optional(),
+  /** The project may lack files that its last backup has. */
+  allowsMissingFiles: z.boolean().optional(),
+  /** When a schedule has found the backup to be due. */
+  dueAt: z.string().optional(),
+});
+/** What the record of a backup keeps of its request. */
+export type BackupParameters = z.infer<typeof backupParameters>;
+
+const checkpointShape = z.object({
+  /** How many runs have begun. */
+  runs: z.int().default(0),
+  /** The hosts whose containers wait for `resumeContainers`. */
+  hosts: z.array(usingHostShape).default([]),
+  /** The upload whose end is unknown. */
+  openUpload: z.object({ run: z.string(), volume: z.string() }).nullable().default(null),
+  /** What users should know. */
+  notes: z.array(z.string()).default([]),
+  /** Why the present run will fail, but only after it has saved the volumes. */
+  flaws: z.array(z.string()).default([]),
+  /** The result. */
+  backups: z
+    .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
+    .default([]),
+});
+/** What a backup has done so far. */
+export type BackupCheckpoint = z.infer<typeof checkpointShape>;
+
+/** A volume of a run. */
+export interface RunVolume {
+  readonly key: VolumeKey;
+  /** Only for a scheduled backup. */
+  readonly place?: SeriesPlace;
+}
+
+/** Each run may stop containers or hold their writes, so there is a last one. */
+const MOST_RUNS = 3;
+const MOST_NOTES = 20;
+const TEMPORARY = ['unavailable', 'no_leader', 'deadline_exceeded'] as const;
+
+const CONSENTS = {
+  manual: 'make the backup with --yes',
+  schedule:
+    'move the data to a pool with instant snapshots ("docker openebs volume move --pool"), raise the setting BACKUP_MAX_HOLD',
+};
+
+/** Reads the checkpoint of a backup. */
+export function parseCheckpoint(checkpoint: unknown): BackupCheckpoint {
+  return checkpointShape.parse(checkpoint ?? {});
+}
+
+/** The work of one operation on this host. It keeps no state of its own. */
+export class BackupRun {
+  readonly #deps: MakingDeps;
+  readonly #operation: RunningOperation<BackupParameters>;
+  readonly #kind: BackupIdentity['kind'];
+
+  constructor(deps: MakingDeps, operation: RunningOperation<BackupParameters>, kind: BackupIdentity['kind']) {
+    this.#deps = deps;
+    this.#operation = operation;
+    this.#kind = kind;
+  }
+
+  /** The tag `run` of the newest run. Each has its own, so that a restore never mixes two points in time. */
+  get id(): string {
+    const { runs } = this.#saved;
+    return runs > 1 ? `${this.#operation.id}-${String(runs)}` : this.#operation.id;
+  }
+
+  /**
+   * Backs up the volumes that `choose` returns, and reports that.
+   * @throws a temporary error only while another run may follow
+   */
+  async backUp(ctx: Ctx, choose: () => Promise<readonly RunVolume[]>): Promise<void> {
+    await this.cleanUp(ctx);
+    const runs = this.#saved.runs + 1;
+    if (runs > MOST_RUNS)
+      throw new AppError(
+        'conflict',
+        `the backup was interrupted ${String(MOST_RUNS)} times: "docker openebs logs" may say why`,
+      );
+    await this.#save(ctx, { runs, flaws: [] });
+    try {
+      await this.disownOpenUpload(ctx);
+      const volumes = await choose();
+      if (volumes.length > 0) await this.#run(ctx, volumes);
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      await this.cleanUp(ctx);
+      const isLast = runs === MOST_RUNS && hasCode(cause, ...TEMPORARY);
+      throw isLast ? new AppError('conflict', cause.message, { cause }) : cause;
+    }
+  }
+
+  /** Lets the containers go on, and frees the volumes. */
+  async cleanUp(ctx: Ctx): Promise<void> {
+    const { hosts } = this.#saved;
+    if (hosts.length > 0) {
+      const problems = await resumeContainers(ctx, this.#deps, this.#operation.id, hosts);
+      await this.note(ctx, problems);
+      // The service may be down now, and nobody reads the remark of a scheduled backup.
+      await this.#addFlaws(ctx, problems);
+      await this.#save(ctx, { hosts: [] });
+    }
+    await this.#operation.release(ctx);
+  }
+
+  /** Keeps restores from the backup that an interrupted upload may have saved. */
+  async disownOpenUpload(ctx: Ctx): Promise<void> {
+    const { openUpload } = this.#saved;
+    if (openUpload === null) return;
+    const { repositories, restic } = this.#deps;
+    const repository = await repositories.get(ctx, this.#operation.parameters.repository);
+    const saved = (await restic.list(ctx, repository)).find(
+      ({ name, run, type }) => type === 'volume' && run === openUpload.run && name === openUpload.volume,
+    );
+    if (saved && !(await restic.disown(ctx, repository, saved.id))) {
+      ctx.signal.throwIfAborted();
+      await this.note(ctx, [
+        `backup ${saved.id.slice(0, 8)} was interrupted, and may lack files: do not restore it`,
+      ]);
+    }
+    await this.#save(ctx, { openUpload: null });
+  }
+
+  /** Adds lines to the remark of the operation. */
+  async note(ctx: Ctx, added: readonly string[]): Promise<void> {
+    if (added.length === 0) return;
+    const notes = [...new Set([...this.#saved.notes, ...added])].slice(-MOST_NOTES);
+    await this.#save(ctx, { notes });
+    await this.#operation.remark(ctx, notes.join('; '));
+  }
+
+  async #run(life: Ctx, volumes: readonly RunVolume[]): Promise<void> {
+    const { project, repository } = this.#operation.parameters;
+    const read = project === undefined ? null : await this.#readProject(life, project);
+    await this.note(life, read?.notes ?? []);
+    const [takenAt, uploaded] = await this.#uploadVolumes(life, volumes);
+    if (read) await this.#uploadProject(life, read, uploaded);
+    const { flaws } = this.#saved;
+    if (flaws.length > 0)
+      throw new AppError('conflict', `the files of the volumes are saved, but ${flaws.join('. Also, ')}`);
+    await failPoint('before backup report');
+    await this.#save(life, {
+      backups: uploaded.map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
+    });
+    const reported = volumes.map(({ key }, index): VolumeBackup => {
+      return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
+    });
+    await this.#deps.reports.backedUp(life, project ?? volumes[0]?.key.name ?? '', reported);
+  }
+
+  /** A file that cannot be read must not leave the volumes without a backup. */
+  async #readProject(ctx: Ctx, project: string): Promise<ReadProject | null> {
+    try {
+      const repository = await this.#repositoryForHostFiles(ctx);
+      const read = await readProject(ctx, this.#deps, project);
+      if (this.#operation.parameters.allowsMissingFiles === true) return read;
+      await this.note(ctx, await rejectVanishedFiles(ctx, this.#deps, repository, read));
+      return read;
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      if (hasCode(reason, ...TEMPORARY) && this.#saved.runs < MOST_RUNS) throw reason;
+      await this.#addFlaws(ctx, [`not those of project ${project}: ${AppError.from(reason).message}`]);
+      return null;
+    }
+  }
+
+  /** Another host can begin a backup here, and can change the record of its repository at any time. */
+  async #repositoryForHostFiles(ctx: Ctx): Promise<Repository> {
+    const { allowed, node, records, repositories } = this.#deps;
+    const repository = await repositories.get(ctx, this.#operation.parameters.repository);
+    await allowed.rejectForHostFiles(records.nodeName(node), repository);
+    return repository;
+  }
+
+  async #addFlaws(ctx: Ctx, added: readonly string[]): Promise<void> {
+    if (added.length > 0)
+      await this.#save(ctx, { flaws: [...this.#saved.flaws, ...added].slice(0, MOST_NOTES) });
+  }
+
+  /** Returns the time of the snapshot, and the backups in the order of the volumes. */
+  async #uploadVolumes(ctx: Ctx, volumes: readonly RunVolume[]): Promise<[string, Backup[]]> {
+    await this.#operation.reserve(ctx);
+    const records = await Promise.all(volumes.map(({ key }) => this.#fetchComplete(ctx, key)));
+    await using snapshot = await this.#takeSnapshot(ctx, records);
+    await this.cleanUp(ctx);
+    const uploaded: Backup[] = [];
+    for (const [index, copy] of snapshot.copies.entries()) {
+      const [volume, place] = [records[index], volumes[index]?.place];
+      if (volume)
+        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, place));
+      await failPoint('after volume upload');
+    }
+    return [snapshot.takenAt, uploaded];
+  }
+
+  async #fetchComplete(ctx: Ctx, key: VolumeKey): Promise<VolumeRecord> {
+    await this.#deps.records.fetch(ctx, key.name);
+    const volume = await findVolume(ctx, this.#deps, key);
+    if (isComplete(volume)) return volume;
+    throw new AppError(
+      'conflict',
+      `volume ${key.name} does not have all of its data: "docker openebs volume inspect ${key.name}" says why`,
+    );
+  }
+
+  async #takeSnapshot(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<PrivateSnapshot> {
+    const operation = this.#operation;
+    const hosts = usingHostsOf(this.#deps, volumes);
+    if (hosts.length > 0) await this.#save(ctx, { hosts });
+    const { flaws, notes } = await prepareContainers(ctx, this.#deps, operation.id, hosts);
+    await this.note(ctx, notes);
+    await this.#addFlaws(ctx, flaws);
+    await failPoint('before backup snapshot');
+    return this.#deps.privateSnapshots.take(ctx, {
+      operation: operation.id,
+      volumes: volumes.map(keyOf),
+      isRoutine: this.#kind === 'schedule',
+      maxHoldMs: operation.parameters.maxHoldMs,
+      consent: CONSENTS[this.#kind],
+      progress: (doneBytes, totalBytes) => {
+        operation.reportProgress(doneBytes, totalBytes, 'taking the snapshot');
+      },
+    });
+  }
+
+  async #uploadVolume(
+    ctx: Ctx,
+    copy: PlacedCopy,
+    volume: VolumeRecord,
+    place?: SeriesPlace,
+  ): Promise<Backup> {
+    const { name } = volume;
+    const { parameters } = this.#operation;
+    try {
+      const docker = await findDockerFacts(ctx, this.#deps, volume);
+      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? place?.project ?? ''].find(
+        isProjectName,
+      );
+      const identity = {
+        type: 'volume',
+        name,
+        lineage: lineageOf(volume),
+        source: volume.id,
+        run: this.id,
+        kind: this.#kind,
+        ...place,
+        project,
+        ...(this.#saved.flaws.length > 0 && { isOfFailedRun: true as const }),
+      } as const;
+      const upload = { ...copy, repository: parameters.repository, identity, docker };
+      await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
+      const backup = await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
+        if (totalBytes > 0) this.#operation.reportProgress(doneBytes, totalBytes, `uploading ${name}`);
+      });
+      await this.#save(ctx, { openUpload: null });
+      return backup;
+    } catch (reason) {
+      // The signal says why the copy was lost.
+      ctx.signal.throwIfAborted();
+      if (!hasCode(reason, 'canceled', ...TEMPORARY)) await this.#save(ctx, { openUpload: null });
+      throw reason;
+    }
+  }
+
+  async #uploadProject(ctx: Ctx, { description }: ReadProject, uploaded: readonly Backup[]): Promise<void> {
+    const { name } = description;
+    const { lineage = '', source } = uploaded[0] ?? {};
+    await this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
+      identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
+      files: filesOfProject({ ...description, volumes: uploaded.map((backup) => backup.name) }),
+    });
+  }
+
+  get #saved(): BackupCheckpoint {
+    return parseCheckpoint(this.#operation.checkpoint());
+  }
+
+  #save(ctx: Ctx, changes: Partial<BackupCheckpoint>): Promise<void> {
+    return this.#operation.saveCheckpoint(ctx, { ...this.#saved, ...changes });
+  }
+}
+
+/** False while a clone, a restore or an import has not given the volume all of its files. */
+export function isComplete(volume: VolumeRecord): boolean {
+  return (
+    volume.status === 'ready' &&
+    volume.cloning === undefined &&
+    volume.filling === undefined &&
+    !isRestoring(volume)
+  );
+}

@@ -1,0 +1,174 @@
+/** Writes the copies of a private snapshot and the files of a project into a repository. Each host uploads what it stores. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { JobFile } from '../../../dataplane/jobs/jobs.js';
+import type { Progress } from '../../../dataplane/pools/snapshots.js';
+import { asObject } from '../../../lib/json.js';
+import { sleep } from '../../../lib/sleep.js';
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import type { PlacedCopy } from '../../snapshots/private-snapshots.js';
+import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { formatOptions } from '../../../config/volume-options/options.js';
+import { backupPlanOf, schedulesOf } from '../../../volumes/records/backup-plan.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { controllerOf, optionsOf, replicaOf } from '../../../volumes/records/volume.js';
+import {
+  type Backup,
+  type BackupIdentity,
+  backupShape,
+  identityShape,
+  PROJECT_FILE,
+  PROJECT_FILES_PATH,
+  type ProjectDescription,
+  VOLUME_FILE,
+  type VolumeDescription,
+  volumeDescriptionShape,
+} from '../format.js';
+import type { MakingDeps } from './deps.js';
+
+/** What Docker has been told about a volume. */
+type DockerFacts = Pick<VolumeDescription, 'labels' | 'dockerOptions'>;
+
+/** What to say about the backup of one copy. */
+export interface Upload {
+  /** Name of the repository. */
+  readonly repository: string;
+  readonly identity: BackupIdentity;
+  readonly docker: DockerFacts;
+}
+
+const dockerShape = volumeDescriptionShape.pick({ labels: true, dockerOptions: true });
+
+const uploadRoute: RequestRoute<Upload & AttemptKey, Backup> = {
+  name: 'backup-upload',
+  action: 'upload the backup from',
+  input: attemptKey.extend({ repository: z.string(), identity: identityShape, docker: dockerShape }),
+  output: backupShape,
+};
+
+type Done = readonly [doneBytes: number, totalBytes: number];
+
+const progressRoute: RequestRoute<AttemptKey, Done | null> = {
+  name: 'backup-progress',
+  action: 'follow the backup on',
+  input: attemptKey,
+  output: z.tuple([z.number(), z.number()]).nullable(),
+  timeoutMs: 10_000,
+};
+
+const labelsRoute: RequestRoute<string, DockerFacts> = {
+  name: 'backup-labels',
+  action: 'read the labels of a volume on',
+  input: identityShape.shape.name,
+  output: dockerShape,
+  timeoutMs: 30_000,
+};
+
+const PROGRESS_MS = 1000;
+
+/** Lets the backups of all hosts upload the copies on this one. */
+export function serveUploads(life: Ctx, deps: MakingDeps): void {
+  const { engine, link, records } = deps;
+  const progress = new Map<string, Done>();
+  const idOf = ({ attempt, volume }: AttemptKey) => `${attempt} ${volume.id}`;
+  link.serveRequest(life, uploadRoute, (ctx, { input }) =>
+    uploadHere(ctx, deps, input, (...done) => progress.set(idOf(input), done)).finally(() =>
+      progress.delete(idOf(input)),
+    ),
+  );
+  link.serveRequest(life, progressRoute, (_ctx, { input }) =>
+    Promise.resolve(progress.get(idOf(input)) ?? null),
+  );
+  link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
+    const { Labels, Options, Status } = asObject(await engine.inspect(ctx, 'volumes', input));
+    const record = await records.fetch(ctx, input);
+    // The options of another driver's volume can have the password of a network share.
+    if (record === null || asObject(Status)['id'] !== record.id) return { labels: {}, dockerOptions: {} };
+    return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? {} });
+  });
+}
+
+/** Each engine has its own labels of a volume. Compose compares those of the host that uses it, so these come first. */
+export async function findDockerFacts(
+  ctx: Ctx,
+  { link, liveness, records }: MakingDeps,
+  volume: VolumeRecord,
+): Promise<DockerFacts> {
+  const unlabeled: DockerFacts[] = [];
+  for (const node of new Set([volume.lastUse?.node, controllerOf(volume)])) {
+    if (!node || !records.isOfCluster(node) || isUnavailable(liveness, node) || liveness.isStopped(node))
+      continue;
+    const facts = await link.request(ctx, node, labelsRoute, volume.name);
+    if (Object.keys(facts.labels).length > 0) return facts;
+    unlabeled.push(facts);
+  }
+  return unlabeled[0] ?? { labels: {} };
+}
+
+/** Lets the host with a copy upload it. */
+export async function uploadCopy(
+  ctx: Ctx,
+  { link }: MakingDeps,
+  { key, node, ...upload }: PlacedCopy & Upload,
+  progress: Progress,
+): Promise<Backup> {
+  const ended = new AbortController();
+  const following = { ...ctx, signal: ended.signal };
+  const follow = async () => {
+    while (!ended.signal.aborted) {
+      const done = await link.request(following, node, progressRoute, key).catch(() => null);
+      if (done) progress(...done);
+      await sleep(PROGRESS_MS, ended.signal);
+    }
+  };
+  void follow();
+  try {
+    return await link.request(ctx, node, uploadRoute, { ...key, ...upload });
+  } finally {
+    ended.abort();
+  }
+}
+
+async function uploadHere(
+  caller: Ctx,
+  deps: MakingDeps,
+  upload: Upload & AttemptKey,
+  onProgress: Progress,
+): Promise<Backup> {
+  const { docker, identity } = upload;
+  const repository = await deps.repositories.get(caller, upload.repository);
+  return deps.privateSnapshots.read(caller, upload, async (ctx, file, volume) => {
+    const { formatted, fs, gid, mode, name, sectorBytes, uid } = volume;
+    const description: VolumeDescription = {
+      schema: 1,
+      name,
+      options: formatOptions(optionsOf(volume)),
+      ...docker,
+      allocatedBytes: (await deps.store.allocatedBytes(replicaOf(volume))) ?? undefined,
+      schedules: schedulesOf(backupPlanOf(volume, deps.records.backupDefault())),
+      notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
+    };
+    const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
+    return deps.restic.backup(ctx, repository, {
+      identity,
+      image,
+      files: [jsonFile(VOLUME_FILE, description)],
+      onProgress,
+    });
+  });
+}
+
+/** Returns what the backup of a project contains. */
+export function filesOfProject(description: ProjectDescription): JobFile[] {
+  const plain = description.configuration.files.flatMap(({ copy, path }) => {
+    if (copy === null) return [];
+    const { base64, gid, mode, uid } = copy;
+    return { path: `${PROJECT_FILES_PATH}${path}`, content: Buffer.from(base64, 'base64'), mode, uid, gid };
+  });
+  return [jsonFile(PROJECT_FILE, description), ...plain];
+}
+
+function jsonFile(path: string, value: object): JobFile {
+  return { path, content: `${JSON.stringify(value, null, 2)}\n` };
+}

@@ -1,0 +1,79 @@
+/** Notices that a file of a project is gone, by comparison with its last backup. That is the same on each host, also after a move. */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { few, quote } from '../../../lib/text.js';
+import type { Configuration } from '../../projects/manifest.js';
+import { lineageOf } from '../../../volumes/records/backup-plan.js';
+import { hasFiles } from '../format.js';
+import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
+import { readProjectBackup } from '../restore/descriptions.js';
+import type { MakingDeps } from './deps.js';
+import type { ReadProject } from './projects.js';
+
+type Files = Pick<Configuration, 'source' | 'files'>;
+
+/**
+ * Compares the files of a project with those in its last backup. The paths from the repository are never opened.
+ * @returns notes about the files that the project no longer names
+ * @throws `conflict` if it still names a file that is gone. Otherwise retention would remove the last copy.
+ */
+export async function rejectVanishedFiles(
+  ctx: Ctx,
+  deps: MakingDeps,
+  repository: Repository,
+  project: ReadProject,
+): Promise<string[]> {
+  const { configuration, name } = project.description;
+  const last = await readLastFiles(ctx, deps, repository, project);
+  if (last === null) return [];
+  // The project may be in another directory now.
+  const placesNow = (file: string) => [
+    file,
+    path.resolve('/', configuration.source.directory, path.relative(last.source.directory || '/', file)),
+  ];
+  const lacking = last.files
+    .map((file) => placesNow(file.path))
+    .filter((places) => !configuration.files.some((file) => places.includes(file.path)));
+  const vanished = project.unreadFiles.filter((file) => lacking.some((places) => places.includes(file)));
+  if (vanished.length > 0)
+    throw new AppError(
+      'conflict',
+      `${few(vanished)} is gone or too large, and its last backup has it. Put it back, or run "docker compose up -d --force-recreate" ` +
+        `in the project's new directory. To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`,
+    );
+  return lacking.map(
+    ([file = '']) => `no longer kept: ${quote(file, 200)}, which the project does not name now`,
+  );
+}
+
+/** A project of another host or cluster can have the same name, but not the same volumes. */
+async function readLastFiles(
+  ctx: Ctx,
+  { records, restic }: MakingDeps,
+  repository: Repository,
+  { description }: ReadProject,
+): Promise<Files | null> {
+  const volumes = description.configuration.volumes.flatMap((name) => records.readableVolume(name) ?? []);
+  const lineages = volumes.map(lineageOf);
+  const own = (await restic.list(ctx, repository)).filter(
+    (one) =>
+      one.type === 'project' &&
+      one.name === description.name &&
+      lineages.includes(one.lineage) &&
+      // With a manual backup, the user can also accept that all files are gone.
+      (hasFiles(one) || one.kind === 'manual'),
+  );
+  // A backup from a clock that was ahead would stay the last one.
+  const backup = own.findLast(({ time }) => Date.parse(time) <= Date.now()) ?? own.at(-1);
+  if (backup === undefined) return null;
+  return readProjectBackup(ctx, { restic, repository, backup }).catch((reason: unknown) => {
+    // A new backup is the remedy for one that cannot be read.
+    const isUnreadable =
+      reason instanceof RepositoryError
+        ? hasProblem(reason, 'damaged', 'failed')
+        : hasCode(reason, 'conflict');
+    if (isUnreadable) return null;
+    throw reason;
+  });
+}

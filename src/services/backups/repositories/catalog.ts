@@ -1,0 +1,45 @@
+/** Lists the backups in a repository on any host, also if the repository is a directory that only another host has. */
+import { Readable } from 'node:stream';
+import { json } from 'node:stream/consumers';
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { Link, Route } from '../../../cluster/link/link.js';
+import { type Backup, backupShape } from '../format.js';
+import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import type { Repositories } from './repositories.js';
+
+/** A stream, because the answer can be larger than that of a request. */
+const listRoute: Route<string> = { name: 'backup-list', action: 'list the backups on', input: z.string() };
+
+/** What the catalog works with. */
+export interface CatalogDeps {
+  readonly node: string;
+  readonly link: Pick<Link, 'stream' | 'serveStream'>;
+  readonly restic: Pick<Restic, 'list'>;
+  readonly repositories: Repositories;
+}
+
+/** Like `Restic.list`, but if this host does not find the repository, it asks the host that has added it. */
+export type Catalog = Pick<Restic, 'list'>;
+
+/** Creates the catalog, which answers other hosts until the signal aborts. */
+export function createCatalog(process: Ctx, { link, node, repositories, restic }: CatalogDeps): Catalog {
+  link.serveStream(process, listRoute, async (ctx, { input }) => {
+    const backups = await restic.list(ctx, await repositories.get(ctx, input));
+    return Readable.from([Buffer.from(JSON.stringify(backups))]);
+  });
+  const listThere = async (ctx: Ctx, repository: Repository): Promise<Backup[]> => {
+    const upload = { input: repository.name, body: Readable.from([]) };
+    return z.array(backupShape).parse(await json(await link.stream(ctx, repository.node, listRoute, upload)));
+  };
+  return {
+    list: (ctx, repository) =>
+      restic.list(ctx, repository).catch((reason: unknown) => {
+        if (!hasProblem(reason, 'missing') || repository.node === node) throw reason;
+        return listThere(ctx, repository).catch((err: unknown) => {
+          ctx.log.warn({ err }, 'the host that has added the repository cannot list its backups either');
+          throw reason;
+        });
+      }),
+  };
+}

@@ -1,0 +1,124 @@
+/** Checks that repositories have all that their backups need, and repairs them. */
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { type Backup, hasFiles } from '../format.js';
+import { type CheckRequest, hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import type { BackupReports } from '../watch/backup-reports.js';
+import type { Repositories } from './repositories.js';
+
+/** What checks and repairs work with. */
+export interface IntegrityDeps {
+  readonly restic: Pick<Restic, 'check' | 'forget' | 'list' | 'repair'>;
+  readonly repositories: Pick<Repositories, 'get'>;
+  readonly reports: Pick<BackupReports, 'repositoryChecked'>;
+}
+
+/** A backup that lacks data. */
+export interface DamagedBackup extends Backup {
+  /** True if its volume or project has a later backup that is intact. */
+  readonly isReplaced: boolean;
+}
+
+/** Which damaged backups a repair removes. `replaced`: all, but only if each of them is replaced. */
+export type Removal = 'none' | 'replaced' | 'all';
+
+/** What a repair has found and done. */
+export interface RepairResult {
+  /** The backups that are still damaged. The repository is intact if there are none. */
+  readonly damaged: readonly DamagedBackup[];
+  readonly removed: readonly Backup[];
+}
+
+/** A check that takes longer than this is not repeated with each backup. */
+const QUICK_CHECK_MS = 30_000;
+/** The result of such a check counts for this many times its duration. */
+const SLOW_CHECK_FACTOR = 10;
+
+/**
+ * Checks a repository again after it has looked damaged. It also looks so while old backups are removed, so this check has a lock.
+ * @throws `failure`, unless that says "damaged" and the repository is intact
+ */
+export async function throwUnlessIntact(
+  ctx: Ctx,
+  restic: Pick<Restic, 'check'>,
+  repository: Repository,
+  failure: unknown,
+  request: Omit<CheckRequest, 'locks'>,
+): Promise<void> {
+  if (!hasProblem(failure, 'damaged')) throw failure;
+  try {
+    await restic.check(ctx, repository, { ...request, locks: true });
+  } catch (reason) {
+    // A repository that takes no lock must not hide its damage.
+    throw hasProblem(reason, 'full', 'failed', 'unreachable') ? failure : reason;
+  }
+}
+
+/** Runs the checks and repairs of this host, and reports their results. */
+export class Integrity {
+  readonly #deps: IntegrityDeps;
+  /** By the ID of a repository: until when its last slow check counts, by the monotonic clock. */
+  readonly #intactUntilMs = new Map<string, number>();
+
+  constructor(deps: IntegrityDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Checks a repository without downloading the data of files.
+   * @throws RepositoryError; `damaged` after it has reported that
+   */
+  async check(ctx: Ctx, repository: Repository): Promise<void> {
+    const { reports, restic } = this.#deps;
+    const startMs = performance.now();
+    if (startMs < (this.#intactUntilMs.get(repository.id) ?? 0)) return;
+    const request = { readsData: false, usesCache: true };
+    try {
+      await restic
+        .check(ctx, repository, { ...request, locks: false })
+        .catch((reason: unknown) => throwUnlessIntact(ctx, restic, repository, reason, request));
+    } catch (reason) {
+      if (hasProblem(reason, 'damaged'))
+        await reports.repositoryChecked(ctx, repository.name, reason.message);
+      throw reason;
+    }
+    const tookMs = performance.now() - startMs;
+    if (tookMs > QUICK_CHECK_MS) this.#intactUntilMs.set(repository.id, startMs + tookMs * SLOW_CHECK_FACTOR);
+    await reports.repositoryChecked(ctx, repository.name, null);
+  }
+
+  /**
+   * Lets the next backups upload again what the repository has lost. That also heals older backups of the same data.
+   * @throws `not_found`; RepositoryError
+   */
+  async repair(ctx: Ctx, name: string, removal: Removal): Promise<RepairResult> {
+    const { repositories, restic } = this.#deps;
+    const repository = await repositories.get(ctx, name);
+    const shortIds = await restic.repair(ctx, repository);
+    const all = await restic.list(ctx, repository);
+    const isDamaged = ({ id }: Backup) => shortIds.some((shortId) => id.startsWith(shortId));
+    const damaged = all.filter(isDamaged).map((backup) => {
+      const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one));
+      return { ...backup, isReplaced: later.some((one) => replaces(one, backup)) };
+    });
+    // While a server hides its files for a moment, all backups look damaged.
+    const mayRemove = ({ isReplaced }: DamagedBackup) =>
+      removal === 'all' || (removal === 'replaced' && isReplaced);
+    if (!damaged.every(mayRemove)) return { damaged, removed: [] };
+    // Besides `damaged`, these are only incomplete backups and their marks, which nobody restores.
+    await restic.forget(ctx, repository, shortIds);
+    this.#intactUntilMs.delete(repository.id);
+    await this.check(ctx, repository).catch((cause: unknown) => {
+      if (!hasProblem(cause, 'damaged')) throw cause;
+      const text = `repository ${name} has other damage, for example in the snapshots of another program: run "restic check", which says how to repair it`;
+      throw new AppError('conflict', text, { cause });
+    });
+    return { damaged: [], removed: damaged };
+  }
+}
+
+/** The volume of another cluster, or the empty one that Compose has created after a fire, has only the same name. */
+function replaces(later: Backup, earlier: Backup): boolean {
+  if (later.type !== earlier.type || later.name !== earlier.name) return false;
+  return later.type === 'volume' ? later.lineage === earlier.lineage : hasFiles(later) || !hasFiles(earlier);
+}

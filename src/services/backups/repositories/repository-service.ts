@@ -1,0 +1,237 @@
+/** Adds, changes and removes the records of repositories. It never deletes anything in a repository. */
+import { createHash } from 'node:crypto';
+import type { Ctx } from '../../../context.js';
+import type { OwnEvents } from '../../../docker/own-events.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { few, quote } from '../../../lib/text.js';
+import { keys } from '../../../cluster/state/keys.js';
+import type { RecordCache, RecordedChange } from '../../../cluster/state/record-cache.js';
+import { repositoryNamePattern, repositoryRecord } from '../../../cluster/state/repository-record.js';
+import type { Comparison, State } from '../../../cluster/state/state.js';
+import { unchanged } from '../../../cluster/state/transaction.js';
+import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import type { RepositoryAccess } from '../restic/access.js';
+import type { AllowedRepositories } from '../restic/allowed-repositories.js';
+import { type Location, parseLocation } from '../restic/location.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
+import type { RepositorySetup } from '../restic/setup.js';
+import { checkAccess } from './checks.js';
+import type { Repositories } from './repositories.js';
+
+/** A repository without its secrets. */
+export interface RepositoryView {
+  readonly name: string;
+  readonly kind: Location['kind'];
+  readonly url: string;
+  readonly id: string;
+  readonly isDefault: boolean;
+  /** Bytes a second; 0: no limit. */
+  readonly uploadLimit: number;
+  readonly downloadLimit: number;
+  /** The fingerprints of an SFTP server's keys, as `ssh-keygen -l` shows them. */
+  readonly hostKeys: readonly string[];
+}
+
+/** What `update` changes. The fields that are missing stay as they are. */
+export type RepositoryChanges = {
+  readonly [Field in Exclude<keyof RepositoryAccess, 'name'>]?: RepositoryAccess[Field] | undefined;
+};
+
+/** What the service works with. */
+export interface RepositoryServiceDeps {
+  readonly node: string;
+  readonly state: Pick<State, 'get' | 'transact'>;
+  readonly cache: Pick<RecordCache, 'record'>;
+  readonly records: Pick<VolumeRecords, 'volumes' | 'backupDefault' | 'change'>;
+  readonly repositories: Repositories;
+  readonly setup: RepositorySetup;
+  readonly allowed: Pick<AllowedRepositories, 'allow'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}
+
+/** A change of these needs no check, so it also works while the repository is unreachable. */
+const LIMITS = ['uploadLimit', 'downloadLimit'];
+
+/** Answers the commands `backup repo ...`. */
+export class RepositoryService {
+  readonly #deps: RepositoryServiceDeps;
+
+  constructor(deps: RepositoryServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /** Lists all, the default one first. */
+  async list(ctx: Ctx): Promise<RepositoryView[]> {
+    return (await this.#deps.repositories.list(ctx)).map((one, index) => viewOf(one, index === 0));
+  }
+
+  /**
+   * Records the repository at a URL. Returns null if none is there, unless `creates` is set.
+   * @throws `conflict` if the name is taken, or if the password does not open the repository; RepositoryError
+   */
+  async add(ctx: Ctx, given: RepositoryAccess, creates: boolean): Promise<RepositoryView | null> {
+    const { node, repositories, setup } = this.#deps;
+    const checked = checkAccess(given);
+    rejectTakenName(await repositories.list(ctx), checked.name);
+    await this.#deps.allowed.allow(checked.url);
+    const access = { ...checked, hostKeys: checked.hostKeys ?? (await setup.scanHostKeys(ctx, checked)) };
+    let id = await this.#find(ctx, access);
+    if (id === null) {
+      if (!creates) return null;
+      await setup.create(ctx, access);
+      await failPoint('after repository create');
+      id = await setup.identify(ctx, access);
+    }
+    const others = await repositories.list(ctx);
+    const same = others.find((one) => one.id === id);
+    if (same)
+      throw new AppError('conflict', `the repository at ${access.url} is already added as ${same.name}`);
+    const rank = Math.max(0, ...others.map((one) => one.rank)) + 1;
+    const record: Repository = { schema: 1, ...access, id, rank, node, createdAt: new Date().toISOString() };
+    await this.#write(ctx, 'create', record, unchanged(keys.repository(record.name), null));
+    return viewOf(record, others.length === 0);
+  }
+
+  /**
+   * Changes how the cluster reaches a repository, after it has tried the new way.
+   * @throws `not_found`; `conflict` if that leads to another repository; RepositoryError
+   */
+  async update(ctx: Ctx, name: string, changes: RepositoryChanges, makesDefault: boolean): Promise<void> {
+    const { repositories, setup, state } = this.#deps;
+    const key = keys.repository(name);
+    // Reads the revision first, so that the write fails if the record changes in between.
+    const entry = await state.get(ctx, key);
+    const before = await repositories.get(ctx, name);
+    const { credentials = {}, ...fields } = withoutUndefined(changes);
+    const record = { ...before, ...fields, credentials: { ...before.credentials, ...credentials } };
+    const { url } = checkAccess(record);
+    if (fields.url !== undefined) await this.#deps.allowed.allow(url);
+    const needsCheck = Object.keys({ ...fields, ...credentials }).some((field) => !LIMITS.includes(field));
+    if (needsCheck && (await setup.identify(ctx, { ...record, url })) !== before.id) {
+      const text = `the repository at ${url} is not ${name}: add it under a name of its own`;
+      throw new AppError('conflict', text);
+    }
+    const rank = makesDefault ? (await repositories.get(ctx)).rank - 1 : before.rank;
+    const node = fields.url === undefined ? before.node : this.#deps.node;
+    await this.#write(ctx, 'update', { ...record, url, rank, node }, unchanged(key, entry));
+  }
+
+  /**
+   * Deletes the record, and with it the password.
+   * @param isForced also if the backups of volumes go there
+   * @throws `not_found`; `conflict`
+   */
+  async remove(ctx: Ctx, name: string, isForced: boolean): Promise<void> {
+    const { records, repositories, state } = this.#deps;
+    const entry = await state.get(ctx, keys.repository(name));
+    const repository = await repositories.get(ctx, name);
+    if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
+    await forgetBackupsIn(ctx, records, name);
+    await this.#write(ctx, 'destroy', repository, unchanged(keys.repository(name), entry));
+  }
+
+  /** Returns the first 8 digits of the ID of each backup that does not expire because its volume has shrunk. */
+  keptBackups(): Set<string> {
+    const drops = this.#deps.records.volumes().flatMap(({ backups }) => backups?.drops ?? []);
+    return new Set(drops.flatMap(({ kept }) => kept));
+  }
+
+  /** Returns the ID of the repository at the URL, or null if there is none. */
+  async #find(ctx: Ctx, access: RepositoryAccess): Promise<string | null> {
+    try {
+      return await this.#deps.setup.identify(ctx, access);
+    } catch (reason) {
+      if (hasProblem(reason, 'missing')) return null;
+      if (!hasProblem(reason, 'wrong password')) throw reason;
+      const text = `a repository with another password exists at ${access.url}: give its password with --password-file, or use another URL`;
+      throw new AppError('conflict', text);
+    }
+  }
+
+  async #write(
+    ctx: Ctx,
+    action: 'create' | 'update' | 'destroy',
+    record: Repository,
+    comparison: Comparison,
+  ): Promise<void> {
+    const { cache, events, state } = this.#deps;
+    const key = keys.repository(record.name);
+    const change: RecordedChange =
+      action === 'destroy' ? { delete: key } : { put: key, value: repositoryRecord.encode(record) };
+    const result = await state.transact(ctx, { if: [comparison], then: [change] });
+    if (!result.ok)
+      throw new AppError(
+        'conflict',
+        `somebody has just changed repository ${record.name}: check it, and try again`,
+      );
+    await cache.record(result.revision, [change]);
+    events.note({ type: 'repository', action, actorId: record.name, attributes: { url: record.url } });
+  }
+}
+
+function rejectTakenName(all: readonly Repository[], name: string): void {
+  if (!repositoryNamePattern.test(name)) {
+    const allowed = 'use up to 63 lower case letters, digits, "_", "." and "-"';
+    throw new AppError('invalid_argument', `invalid name of a repository ${quote(name)}: ${allowed}`);
+  }
+  if (!all.some((one) => one.name === name)) return;
+  const remedy = `use another name, or change it with "docker openebs backup repo update ${name}"`;
+  throw new AppError('conflict', `repository ${name} already exists: ${remedy}`);
+}
+
+/** Their backups would fail, or would silently go to the next repository. */
+function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, isDefault: boolean): void {
+  const defaults = records.backupDefault();
+  const isUsedBy = (repository: string, hasSchedule: boolean) =>
+    repository === '' ? isDefault && hasSchedule : repository === name;
+  const volumes = records.volumes().filter((volume) => {
+    const { repository, schedule } = backupPlanOf(volume, defaults);
+    return volume.status !== 'removing' && isUsedBy(repository, schedule.size > 0);
+  });
+  const users = volumes.map((volume) => `volume ${volume.name}`);
+  if (defaults && isUsedBy(defaults.backupRepository, !['', 'none'].includes(defaults.backupSchedule)))
+    users.unshift('"docker openebs backup default"');
+  if (users.length === 0) return;
+  const remedy =
+    'give them another backup-repo or end their schedules. With --force they get no more backups, and the cluster forgets the password of the repository';
+  throw new AppError('conflict', `repository ${name} is in use by ${few(users)}: ${remedy}`);
+}
+
+function withoutUndefined(changes: RepositoryChanges): Partial<RepositoryAccess> {
+  return Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined));
+}
+
+function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
+  const { downloadLimit = 0, hostKeys = '', id, name, uploadLimit = 0, url } = repository;
+  const fingerprints = (hostKeys.match(/\bAAAA[\w+/]+/g) ?? []).map((key) => {
+    const sum = createHash('sha256').update(key, 'base64').digest('base64');
+    return `SHA256:${sum.replace(/=+$/, '')}`;
+  });
+  const { kind } = parseLocation(url);
+  return { name, kind, url, id, isDefault, uploadLimit, downloadLimit, hostKeys: fingerprints };
+}
+
+/** The cluster can no longer restore them, and an empty repository may get the same name. */
+async function forgetBackupsIn(
+  ctx: Ctx,
+  records: RepositoryServiceDeps['records'],
+  name: string,
+): Promise<void> {
+  for (const volume of records.volumes().filter(({ backups }) => backups?.last?.repository === name))
+    await records.change(ctx, volume, (now) =>
+      now.backups?.last?.repository === name
+        ? {
+            ...now,
+            backups: {
+              ...now.backups,
+              last: undefined,
+              verifiedAt: undefined,
+              damage: undefined,
+              drops: undefined,
+            },
+          }
+        : now,
+    );
+}

@@ -1,0 +1,44 @@
+/** Follows what one `restic backup` prints, and says whether its snapshot is complete. */
+import { parseJson } from '../../../lib/json.js';
+import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './failures.js';
+import { backupStatus, type BackupSummary, backupSummary, surveyMessage } from './messages.js';
+import type { BackupRequest, RepositoryError } from './restic.js';
+
+/** Takes the lines of the job. */
+export class BackupOutput {
+  /** Set once restic has saved a snapshot. It also does that if it cannot read some files. */
+  summary: BackupSummary | undefined;
+  readonly #request: BackupRequest;
+  #expectedFiles = 0;
+  #firstUnread: UnreadFile | undefined;
+  #hasHealed = false;
+
+  constructor(request: BackupRequest) {
+    this.#request = request;
+  }
+
+  readonly onLine = (line: string): void => {
+    const message = parseJson(line);
+    const status = backupStatus.safeParse(message).data;
+    if (status)
+      this.#request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
+    this.#expectedFiles = surveyMessage.safeParse(message).data?.files ?? this.#expectedFiles;
+    this.summary ??= backupSummary.safeParse(message).data;
+  };
+
+  readonly onErrorLine = (line: string): void => {
+    this.#hasHealed ||= isHealed(line);
+    this.#firstUnread ??= unreadFileOf(line) ?? undefined;
+  };
+
+  /**
+   * Returns why the saved snapshot does not count; null if it does.
+   * @param failure null if restic has exited with 0
+   */
+  errorAfter(failure: RepositoryError | null): RepositoryError | null {
+    if (failure !== null && failure.problem !== 'incomplete') return failure;
+    const hasAllFiles = (this.summary?.total_files_processed ?? 0) >= this.#expectedFiles;
+    const isHarmless = failure === null || (this.#hasHealed && this.#firstUnread === undefined);
+    return hasAllFiles && isHarmless ? null : incompleteError(this.#request.identity.name, this.#firstUnread);
+  }
+}

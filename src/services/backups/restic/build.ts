@@ -1,0 +1,44 @@
+/** Connects the parts that run restic on this host. */
+import { mkdir, statfs } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import type { HostPaths } from '../../../dataplane/host-paths.js';
+import { type CommandDeps, ResticCommands } from './commands.js';
+import { JobRestic } from './job-restic.js';
+import { type LockDeps, lockOwnerOf, RepositoryLocks } from './locks.js';
+import type { Restic } from './restic.js';
+import { createSetup, type RepositorySetup } from './setup.js';
+
+/** What restic needs from the rest of the plugin. */
+export interface ResticDeps
+  extends Pick<CommandDeps, 'jobs' | 'directories' | 'hostName' | 'patience'>, Omit<LockDeps, 'commands'> {
+  readonly paths: Pick<HostPaths, 'view' | 'cache'>;
+}
+
+/** The two ways to use restic. */
+export interface BuiltRestic {
+  readonly restic: Restic;
+  readonly setup: RepositorySetup;
+}
+
+/** With less free space, restic works without its cache: slower, but a full disk is when a backup matters most. */
+const MIN_FREE_BYTES = 512 * 2 ** 20;
+
+/** Builds both. `ctx` lives as long as the process. */
+export function buildRestic(ctx: Ctx, deps: ResticDeps): BuiltRestic {
+  const commands = new ResticCommands({
+    ...deps,
+    lockOwner: lockOwnerOf(deps.cluster, deps.node),
+    cacheDirectory: () => prepareCache(deps).catch(() => null),
+  });
+  const setup = createSetup(commands, deps.jobs);
+  const locks = new RepositoryLocks(ctx, { ...deps, commands });
+  return { restic: new JobRestic({ commands, locks, setup }), setup };
+}
+
+async function prepareCache({ paths }: ResticDeps): Promise<string | null> {
+  const directory = path.join(paths.cache, 'restic');
+  await mkdir(paths.view(directory), { recursive: true, mode: 0o700 });
+  const { bavail, bsize } = await statfs(paths.view(directory));
+  return bavail * bsize < MIN_FREE_BYTES ? null : directory;
+}

@@ -1,0 +1,296 @@
+/** Implements the contract of restic with Debian's program, in jobs. */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { parseJson } from '../../../lib/json.js';
+import {
+  type Backup,
+  DATA_PATH,
+  INCOMPLETE_TAG,
+  OWN_TAG,
+  resticHostOf,
+  SPARSE_LIST_FILE,
+  tagsOf,
+} from '../format.js';
+import {
+  MAX_SPARSE_LIST_BYTES,
+  parseSparseFiles,
+  type SparseFile,
+  sparseFilesCommand,
+  surveyWrapper,
+  worthwhileAmong,
+} from './backup-files.js';
+import { BackupOutput } from './backup-output.js';
+import type { ResticCommand, ResticCommands } from './commands.js';
+import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
+import { imageAccessOf } from './image.js';
+import type { RepositoryLocks } from './locks.js';
+import { parseBackups, parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
+import {
+  type BackupEntry,
+  type BackupRequest,
+  type CheckRequest,
+  type FileRequest,
+  hasProblem,
+  NoRoomError,
+  type Repository,
+  RepositoryError,
+  type Restic,
+  type Restored,
+  type RestoreRequest,
+} from './restic.js';
+import type { RepositorySetup } from './setup.js';
+
+/** The parts that run restic. */
+export interface ResticParts {
+  readonly commands: ResticCommands;
+  readonly locks: RepositoryLocks;
+  readonly setup: RepositorySetup;
+}
+
+const READING = ['DAC_OVERRIDE'];
+const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
+/** A backup outlasts the lock of a host that has died, which expires after 30 minutes. */
+const BACKUP_WAIT_MINUTES = 45;
+const REMOVAL_WAIT_MINUTES = 10;
+/** About 50,000 backups. */
+const MAX_LIST_BYTES = 48 << 20;
+/** For how long a repository counts as the right one. Each check costs a job and half a second of a processor. */
+const CHECKED_MS = 30_000;
+const RESTORE_ROOT = '/target';
+/** restic says this if it cannot delete a file, and can still exit with 0. */
+const NOT_REMOVED = 'unable to remove';
+
+/** Runs restic on this host. */
+export class JobRestic implements Restic {
+  readonly #parts: ResticParts;
+  /** By the name of a repository: its record at the last check, and the time of that by the monotonic clock. */
+  readonly #checked = new Map<string, { readonly record: string; readonly at: number }>();
+
+  constructor(parts: ResticParts) {
+    this.#parts = parts;
+  }
+
+  async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+    // A user waits for the list, and only the check gives up within seconds on a server that is down.
+    this.#checked.delete(repository.name);
+    await this.#rejectOther(ctx, repository);
+    const command = { words: ['snapshots', '--json', `--tag=${OWN_TAG}`] };
+    return parseBackups(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
+  async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
+    await this.#rejectOther(ctx, repository);
+    const output = new BackupOutput(request);
+    const command = { ...backupCommand(request), onLine: output.onLine, onErrorLine: output.onErrorLine };
+    const failure = await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES).then(
+      () => null,
+      (reason: unknown) => {
+        if (output.summary === undefined || !(reason instanceof RepositoryError)) throw reason;
+        return reason;
+      },
+    );
+    const { summary } = output;
+    if (!summary) throw this.#error(repository, 'restic has not named the backup that it made');
+    const reason = output.errorAfter(failure);
+    if (reason === null)
+      return {
+        ...request.identity,
+        id: summary.snapshot_id,
+        time: summary.backup_start,
+        ...sizesOf(summary),
+      };
+    await failPoint('after incomplete backup');
+    if (await this.disown(ctx, repository, summary.snapshot_id)) throw reason;
+    ctx.signal.throwIfAborted();
+    const warning = `The incomplete backup ${summary.snapshot_id.slice(0, 8)} could not be removed: do not restore it`;
+    throw new RepositoryError(reason.problem, `${reason.message}. ${warning}`);
+  }
+
+  async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+    const sparse = await this.#listSparseFiles(ctx, repository, request);
+    const worthwhile = worthwhileAmong(sparse);
+    try {
+      return await this.#restoreWith(ctx, repository, request, worthwhile);
+    } catch (reason) {
+      if (!(reason instanceof NoRoomError) || worthwhile.length === sparse.length) throw reason;
+      return this.#restoreWith(ctx, repository, request, sparse);
+    }
+  }
+
+  async #listSparseFiles(
+    ctx: Ctx,
+    repository: Repository,
+    { id, paths }: RestoreRequest,
+  ): Promise<SparseFile[]> {
+    const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
+    const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
+      // Most backups have no list. And a damaged repository must still give the files that it has.
+      if (hasProblem(reason, 'failed', 'damaged')) return '';
+      throw reason;
+    });
+    return parseSparseFiles(text, paths);
+  }
+
+  async #restoreWith(
+    ctx: Ctx,
+    repository: Repository,
+    request: RestoreRequest,
+    sparse: readonly SparseFile[],
+  ): Promise<Restored> {
+    const { commands } = this.#parts;
+    const command = restoreCommand(request);
+    if (sparse.length > 0)
+      await commands.run(ctx, repository, {
+        ...command,
+        ...sparseFilesCommand(request.id, sparse, `${RESTORE_ROOT}${DATA_PATH}`),
+      });
+    let restored: Restored = { fileCount: 0, sizeBytes: 0 };
+    const onLine = (line: string) => {
+      const { data } = restoreStatus.safeParse(parseJson(line));
+      if (!data) return;
+      const sizeBytes = data.bytes_restored + data.bytes_skipped;
+      restored = { fileCount: data.files_restored + data.files_skipped, sizeBytes };
+      request.onProgress?.(sizeBytes, Math.max(sizeBytes, data.total_bytes));
+    };
+    // restic would go on, and download all other files in vain.
+    const onErrorLine = (line: string) => {
+      const text = textOfErrorLine(line);
+      if (text.includes(RESTORE_ROOT) && text.includes('no space left on device')) throw new NoRoomError();
+    };
+    await commands.run(ctx, repository, { ...command, onLine, onErrorLine });
+    return restored;
+  }
+
+  readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path: file }: FileRequest): Promise<string> {
+    return this.#parts.commands.read(ctx, repository, { words: ['dump', '--', id, file] }, maxBytes);
+  }
+
+  async listFiles(
+    ctx: Ctx,
+    repository: Repository,
+    id: string,
+    paths: readonly string[],
+  ): Promise<BackupEntry[]> {
+    if (paths.length === 0) return [];
+    const command = { words: ['ls', '--json', '--', id, ...paths.map(pathInBackup)] };
+    return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
+  async check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void> {
+    const { locks, readsData, usesCache = false } = request;
+    await this.#rejectOther(ctx, repository);
+    const words = ['check', `--read-data=${String(readsData)}`, `--with-cache=${String(usesCache)}`];
+    const command = { words, avoidsCache: !usesCache };
+    if (locks) await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES);
+    else await this.#parts.commands.run(ctx, repository, command);
+  }
+
+  async repair(ctx: Ctx, repository: Repository): Promise<string[]> {
+    await this.#remove(ctx, repository, { words: ['repair', 'index'], avoidsCache: true });
+    const command = { words: ['repair', 'snapshots', '--dry-run', `--tag=${OWN_TAG}`], avoidsCache: true };
+    return parseDamagedIds(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
+  async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
+    if (ids.length > 0) await this.#remove(ctx, repository, { words: ['forget', '--', ...ids] });
+  }
+
+  /** The mark comes first, because a removal waits for all other backups, and the repository may refuse it. */
+  async disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean> {
+    const hasWorked = (work: Promise<unknown>) =>
+      work.then(
+        () => true,
+        (err: unknown) => {
+          ctx.log.warn({ backup: id, err }, 'cannot mark or remove an incomplete backup');
+          return false;
+        },
+      );
+    const isMarked = await hasWorked(
+      this.#parts.locks.run(ctx, repository, markCommand(id), REMOVAL_WAIT_MINUTES),
+    );
+    const isRemoved = await hasWorked(this.forget(ctx, repository, [id]));
+    return isMarked || isRemoved;
+  }
+
+  prune(ctx: Ctx, repository: Repository): Promise<void> {
+    return this.#remove(ctx, repository, { words: ['prune'] });
+  }
+
+  async #remove(ctx: Ctx, repository: Repository, command: ResticCommand): Promise<void> {
+    const { commands, locks } = this.#parts;
+    await this.#rejectOther(ctx, repository);
+    const errors = await locks.run(ctx, repository, command, REMOVAL_WAIT_MINUTES);
+    if (errors.some((line) => line.includes(NOT_REMOVED)))
+      throw failureOf(commands.attemptOn(repository), 0, errors);
+  }
+
+  async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {
+    const record = JSON.stringify(repository);
+    const last = this.#checked.get(repository.name);
+    if (last?.record === record && performance.now() - last.at < CHECKED_MS) return;
+    if ((await this.#parts.setup.identify(ctx, repository)) !== repository.id)
+      throw repositoryError(
+        this.#parts.commands.attemptOn(repository),
+        'missing',
+        'another repository is there',
+      );
+    this.#checked.set(repository.name, { record, at: performance.now() });
+  }
+
+  #error(repository: Repository, detail: string): RepositoryError {
+    return repositoryError(this.#parts.commands.attemptOn(repository), 'failed', detail);
+  }
+}
+
+function pathInBackup(pathInVolume: string): string {
+  return path.resolve(DATA_PATH, `.${path.resolve('/', pathInVolume)}`);
+}
+
+function backupCommand({ dataDirectory, files, identity, image }: BackupRequest): ResticCommand {
+  const mounts =
+    dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
+  const tops = [
+    ...((image ?? dataDirectory) === undefined ? [] : [DATA_PATH]),
+    ...files.map((file) => file.path.split('/', 2).join('/')),
+  ];
+  const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
+  const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
+  return {
+    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...new Set(tops)],
+    files,
+    mounts,
+    ...(image && imageAccessOf(image)),
+    ...(tops.includes(DATA_PATH) && { keepsAttributes: true, wrapper: surveyWrapper(files.length) }),
+    capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
+  };
+}
+
+/** No volume can have the host of the mark as its name. */
+function markCommand(id: string): ResticCommand {
+  const tags = [OWN_TAG, `${INCOMPLETE_TAG}${id}`].map((tag) => `--tag=${tag}`);
+  return {
+    words: ['backup', '--json', '--host=_incomplete', ...tags, '/openebs'],
+    files: [{ path: '/openebs/incomplete', content: `Snapshot ${id} lacks files.\n` }],
+  };
+}
+
+/** Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and mode back. */
+function restoreCommand(request: RestoreRequest): ResticCommand {
+  const { dataDirectory, deletesOthers = false, id, paths = ['/'], verifies = false } = request;
+  if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
+  const includes = paths.map((one) => `--include=${pathInBackup(one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
+  const options = [
+    `--target=${RESTORE_ROOT}`,
+    `--delete=${String(deletesOthers)}`,
+    `--verify=${String(verifies)}`,
+  ];
+  return {
+    words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', id],
+    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false }],
+    keepsAttributes: true,
+    capabilities: WRITING,
+    avoidsCache: verifies,
+  };
+}

@@ -1,0 +1,101 @@
+/** Reads what restic prints with `--json`. */
+import { z } from 'zod';
+import { asList, parseJson } from '../../../lib/json.js';
+import { type Backup, DATA_PATH, FILES_TAG, identityOf, INCOMPLETE_TAG } from '../format.js';
+import type { BackupEntry } from './restic.js';
+
+/** restic leaves out numbers that are 0. */
+const count = z.number().default(0);
+const id = z.string().regex(/^[0-9a-f]{64}$/);
+const time = z.iso.datetime({ offset: true }).transform((text) => new Date(text).toISOString());
+const totals = z.object({
+  total_bytes_processed: count,
+  total_files_processed: count,
+  data_added_packed: count,
+});
+
+/** The answer to `cat config`. */
+export const configMessage = z.object({ id });
+
+/** The first line of the backup of a volume: how many files it must save (backup-files.ts). */
+export const surveyMessage = z.object({ message_type: z.literal('survey'), files: z.int() });
+
+/** The progress of `backup`. */
+export const backupStatus = z.object({
+  message_type: z.literal('status'),
+  bytes_done: count,
+  total_bytes: count,
+});
+
+/** The last line of `backup`. */
+export const backupSummary = totals.extend({
+  message_type: z.literal('summary'),
+  snapshot_id: id,
+  backup_start: time,
+});
+/** What a backup has saved. */
+export type BackupSummary = z.infer<typeof backupSummary>;
+
+/** The progress of `restore`, and its last line. */
+export const restoreStatus = z.object({
+  message_type: z.enum(['status', 'summary']),
+  total_bytes: count,
+  bytes_restored: count,
+  bytes_skipped: count,
+  files_restored: count,
+  files_skipped: count,
+});
+
+const snapshot = z.object({
+  id,
+  time,
+  hostname: z.string(),
+  tags: z.array(z.string()),
+  summary: totals.prefault({}),
+});
+const node = z.object({ path: z.string().startsWith(`${DATA_PATH}/`), type: z.string(), size: count });
+
+/** Returns the sizes of a backup. */
+export function sizesOf(
+  summary: z.infer<typeof totals>,
+): Pick<Backup, 'sizeBytes' | 'fileCount' | 'addedBytes'> {
+  return {
+    sizeBytes: summary.total_bytes_processed,
+    fileCount: summary.total_files_processed,
+    addedBytes: summary.data_added_packed,
+  };
+}
+
+/** Reads the answer to `snapshots`. Returns the complete backups of the plugin, the oldest first. */
+export function parseBackups(text: string): Backup[] {
+  const snapshots = asList(parseJson(text)).flatMap((value) => snapshot.safeParse(value).data ?? []);
+  const tags = new Set(snapshots.flatMap((one) => one.tags));
+  const backups = snapshots.flatMap((one) => {
+    const isIncomplete = lacksFiles(one) || tags.has(`${INCOMPLETE_TAG}${one.id}`);
+    const identity = isIncomplete ? null : identityOf(one.hostname, one.tags);
+    return identity ? [{ ...identity, id: one.id, time: one.time, ...sizesOf(one.summary) }] : [];
+  });
+  return backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
+}
+
+/** `restic repair snapshots` gives its tag to a copy from which it has removed the damaged parts. */
+function lacksFiles({ summary, tags }: z.infer<typeof snapshot>): boolean {
+  const expected = tags.find((tag) => tag.startsWith(FILES_TAG))?.slice(FILES_TAG.length) ?? 0;
+  return summary.total_files_processed < Number(expected) || tags.includes('repaired');
+}
+
+/** Reads the answer to `repair snapshots --dry-run`. Returns the short IDs of the snapshots that lack data. */
+export function parseDamagedIds(text: string): string[] {
+  return text.split(/^(?=snapshot [0-9a-f]{8} of )/m).flatMap((part) => {
+    const [, shortId] = /^snapshot ([0-9a-f]{8}) of /.exec(part) ?? [];
+    return shortId !== undefined && /^would (?:save new|delete empty) snapshot/m.test(part) ? shortId : [];
+  });
+}
+
+/** Reads the answer to `ls`. */
+export function parseEntries(text: string): BackupEntry[] {
+  return text.split('\n').flatMap((line) => {
+    const { data } = node.safeParse(parseJson(line));
+    return data ? [{ path: data.path.slice(DATA_PATH.length), type: data.type, sizeBytes: data.size }] : [];
+  });
+}

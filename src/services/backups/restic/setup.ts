@@ -1,0 +1,53 @@
+/** What is done with a repository before it has a record. */
+import { randomBytes } from 'node:crypto';
+import type { Ctx } from '../../../context.js';
+import type { Jobs } from '../../../dataplane/jobs/jobs.js';
+import { parseJson } from '../../../lib/json.js';
+import type { RepositoryAccess } from './access.js';
+import type { ResticCommands } from './commands.js';
+import { repositoryError } from './failures.js';
+import { parseLocation } from './location.js';
+import { configMessage } from './messages.js';
+
+/** Finds and creates repositories. Each call can throw a RepositoryError. */
+export interface RepositorySetup {
+  /** Opens the repository without writing to it, and returns its ID. */
+  identify(ctx: Ctx, repository: RepositoryAccess): Promise<string>;
+  /** Creates a repository. restic refuses that where one exists. */
+  create(ctx: Ctx, repository: RepositoryAccess): Promise<void>;
+  /** Asks an SFTP server for its public keys, and returns them as lines of known_hosts. Undefined for other repositories. */
+  scanHostKeys(ctx: Ctx, repository: RepositoryAccess): Promise<string | undefined>;
+}
+
+const MAX_CONFIG_BYTES = 65_536;
+const MAX_HOST_KEYS = 10;
+
+/** Creates the setup of this host. */
+export function createSetup(commands: ResticCommands, jobs: Jobs): RepositorySetup {
+  return {
+    async identify(ctx, repository) {
+      const command = { words: ['cat', 'config'], isProbe: true };
+      const text = await commands.read(ctx, repository, command, MAX_CONFIG_BYTES);
+      const { data } = configMessage.safeParse(parseJson(text));
+      if (data) return data.id;
+      throw repositoryError(commands.attemptOn(repository), 'damaged', 'its configuration has no ID');
+    },
+    async create(ctx, repository) {
+      await commands.run(ctx, repository, { words: ['init'], writes: true, avoidsCache: true });
+    },
+    async scanHostKeys(ctx, repository) {
+      const location = parseLocation(repository.url);
+      if (location.kind !== 'sftp') return undefined;
+      const keys: string[] = [];
+      const { errors } = await jobs.run(ctx, {
+        name: `host-keys-${randomBytes(6).toString('hex')}`,
+        command: ['ssh-keyscan', '-q', '-T', '20', '-p', location.port, location.host],
+        hasNetwork: true,
+        onLine: (line) => keys.push(`${line}\n`),
+      });
+      if (keys.length > 0) return keys.slice(0, MAX_HOST_KEYS).join('');
+      const detail = errors.at(-1) ?? `no SSH server answers at ${location.host}, port ${location.port}`;
+      throw repositoryError(commands.attemptOn(repository), 'unreachable', detail);
+    },
+  };
+}

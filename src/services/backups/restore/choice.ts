@@ -1,0 +1,277 @@
+/** Decides which backups of a repository a restore uses. Pure. */
+import { AppError } from '../../../errors.js';
+import { formatSize } from '../../../lib/size.js';
+import { few, nearest, quote } from '../../../lib/text.js';
+import { type Backup, hasFiles } from '../format.js';
+import type { RestoreWish } from './restore-requests.js';
+
+/** What the user wants back. */
+export type Selection = Pick<RestoreWish, 'volume' | 'project' | 'atMs' | 'ids'>;
+
+/** The backups to restore. */
+export interface Choice {
+  readonly volumes: readonly Backup[];
+  readonly projects: readonly Backup[];
+  readonly notes: readonly string[];
+  /** Why a volume is left out. One volume must not hold up all others. */
+  readonly problems: readonly string[];
+}
+
+/** What a repository has, and what the cluster has now. */
+export interface Stock {
+  /** Name of the repository. */
+  readonly repository: string;
+  /** The oldest is first. */
+  readonly backups: readonly Backup[];
+  readonly nowMs: number;
+  /** Returns the volume that has this name now. */
+  readonly presentOf: (volume: string) => Origin | undefined;
+}
+
+/** Tells volumes with one name apart. */
+export type Origin = Pick<Backup, 'lineage' | 'source'>;
+
+const CLOCK_TOLERANCE_MS = 10 * 60_000;
+
+/**
+ * Chooses the newest backup of each selected volume, and the files of its project that belong to it.
+ * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name; `invalid_argument`
+ */
+export function chooseBackups(stock: Stock, selection: Selection): Choice {
+  const wanted = backupsOf(stock.backups, selection);
+  if (wanted.length === 0) throw nothingError(stock, selection);
+  const named = selection.ids.map((id) => findById(wanted, id));
+  const isNamed = (backup: Backup) => named.some((one) => one === backup || isSameRun(one, backup));
+  const eligible = upTo(wanted, selection.atMs, isNamed);
+  const volumes: Backup[] = [];
+  const notes: string[] = [];
+  const problems: string[] = [];
+  for (const [name, backups] of byName(eligible, 'volume')) {
+    const chosen = backups.findLast(isNamed) ?? newestUnlessInDoubt(backups, stock.presentOf(name));
+    if (chosen === undefined) problems.push(describeDoubt(name, backups));
+    else volumes.push(chosen);
+    if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
+      notes.push(
+        `another volume called ${name} has backups, too: "docker openebs backup ls ${name}" lists all`,
+      );
+  }
+  if (problems.length > 0 && !wantsAll(selection)) throw new AppError('conflict', problems.join('\n'));
+  const tooNew = describeTooNew(stock, selection, wanted, eligible);
+  const projects = [...byName(eligible, 'project').values()].flatMap((all) => filesFor(volumes, all) ?? []);
+  return {
+    volumes,
+    projects,
+    notes: [
+      ...notes,
+      ...tooNew.notes,
+      ...describeMixedRuns(volumes),
+      ...describeFailedRuns(volumes, eligible),
+      ...describeFuture(volumes, stock),
+    ],
+    problems: [...problems, ...tooNew.problems],
+  };
+}
+
+/** Returns the newest selected backup of each volume and project in `others`, if `own` has only older ones or none. */
+export function newerBackups(
+  own: readonly Backup[],
+  others: readonly Backup[],
+  selection: Selection,
+): Backup[] {
+  const newestIn = (all: readonly Backup[]) =>
+    new Map(
+      backupsOf(all, selection)
+        .filter(({ time }) => Date.parse(time) <= (selection.atMs ?? Infinity))
+        .map((one) => [subjectOf(one), one]),
+    );
+  const rivals = newestIn(own);
+  return [...newestIn(others).values()].filter((one) => {
+    const rival = rivals.get(subjectOf(one));
+    return rival === undefined || Date.parse(one.time) > Date.parse(rival.time);
+  });
+}
+
+/** Names what a backup is of, such as `volume db`. */
+export function subjectOf({ type, name }: Backup): string {
+  return `${type} ${name}`;
+}
+
+/** True for `--all`. */
+export function wantsAll({ volume, project }: Selection): boolean {
+  return volume === undefined && project === undefined;
+}
+
+function backupsOf(all: readonly Backup[], { volume, project }: Selection): readonly Backup[] {
+  if (volume !== undefined) return all.filter(({ type, name }) => type === 'volume' && name === volume);
+  if (project === undefined) return all;
+  // A volume belongs to the project that has used it last.
+  const tagged = all.filter((backup) => backup.type === 'volume' && backup.project !== undefined);
+  const owners = new Map(tagged.map((backup) => [backup.name, backup.project]));
+  return all.filter(({ type, name }) => (type === 'project' ? name : owners.get(name)) === project);
+}
+
+function findById(backups: readonly Backup[], id: string): Backup {
+  const [found, ...others] = backups.filter((backup) => backup.id.startsWith(id));
+  if (found !== undefined && others.length === 0) return found;
+  const cause = found === undefined ? 'is no backup of what you restore' : 'is the beginning of several IDs';
+  throw new AppError(
+    'invalid_argument',
+    `${quote(id, 64)} ${cause}: use an ID from "docker openebs backup ls"`,
+  );
+}
+
+function runOf({ run, project, name }: Backup): string {
+  return `${run} ${project ?? name}`;
+}
+
+function isSameRun(one: Backup, other: Backup): boolean {
+  return runOf(one) === runOf(other);
+}
+
+/** The backups of one run have the data of one moment, so a time never falls between them. */
+function upTo(backups: readonly Backup[], atMs = Infinity, isNamed: (backup: Backup) => boolean): Backup[] {
+  const begun = new Set(backups.filter(({ time }) => Date.parse(time) <= atMs).map(runOf));
+  const found = backups.filter((backup) => begun.has(runOf(backup)) || isNamed(backup));
+  if (found.length > 0) return found;
+  const text = `there is no backup from before ${timeOf(atMs)}: the oldest one is from ${timeOf(backups[0]?.time ?? 0)}`;
+  throw new AppError('not_found', text);
+}
+
+function byName(backups: readonly Backup[], type: Backup['type']): Map<string, Backup[]> {
+  const found = backups.filter((backup) => backup.type === type);
+  return Map.groupBy(
+    found.toSorted((one, other) => one.name.localeCompare(other.name, 'en')),
+    ({ name }) => name,
+  );
+}
+
+/**
+ * A later lineage may be the empty volume that `compose up` has created after a fire, so only the user can choose it. If the first
+ * lineage also has the newest backup, somebody has restored it since. But the present volume may be another cluster's namesake.
+ */
+function newestUnlessInDoubt(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
+  const newest = newestOf(backups);
+  if (newest === undefined || newest.lineage !== backups[0]?.lineage) return undefined;
+  const series = backups.filter(({ lineage }) => lineage === newest.lineage);
+  const isOfOtherSeries =
+    present?.lineage !== newest.lineage && backups.some(({ lineage }) => lineage === present?.lineage);
+  return isOfOtherSeries || mayBeOfTestCopy(newest, series, present) ? undefined : newest;
+}
+
+/** A restored volume has not replaced its original if that still exists, or has made backups since. */
+function mayBeOfTestCopy(newest: Backup, series: readonly Backup[], present: Origin | undefined): boolean {
+  const { lineage, source = lineage } = newest;
+  if (source === lineage || source === present?.source) return false;
+  const first = series.findIndex((one) => one.source === source);
+  return series.some(
+    (one, index) =>
+      one.source !== source && (index > first || (present && originOf(one) === originOf(present))),
+  );
+}
+
+function originOf({ lineage, source = lineage }: Origin): string {
+  return `${lineage} ${source}`;
+}
+
+/** Scheduled backups are numbered, so one from a host with a wrong clock does not hide the later ones. */
+function newestOf(backups: readonly Backup[]): Backup | undefined {
+  const last = backups.at(-1);
+  if (last?.sequence === undefined) return last;
+  const series = backups.filter(({ lineage, source }) => lineage === last.lineage && source === last.source);
+  return series.toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0)).at(-1);
+}
+
+/** Names the volumes that `--at` leaves out. One that exists would mix today's data into its project. */
+function describeTooNew(
+  stock: Stock,
+  selection: Selection,
+  wanted: readonly Backup[],
+  eligible: readonly Backup[],
+): Pick<Choice, 'notes' | 'problems'> {
+  const notes: string[] = [];
+  const problems: string[] = [];
+  for (const name of byName(wanted, 'volume').keys()) {
+    if (eligible.some((one) => one.type === 'volume' && one.name === name)) continue;
+    const text = `volume ${name} has no backup from before ${timeOf(selection.atMs ?? 0)}`;
+    if (wantsAll(selection) || stock.presentOf(name) === undefined)
+      notes.push(`${text}, and is not restored`);
+    else
+      problems.push(
+        `${text}, and keeps its present data: check that it fits the other volumes before you start the project`,
+      );
+  }
+  return { notes, problems };
+}
+
+function describeFuture(volumes: readonly Backup[], { nowMs }: Stock): string[] {
+  return volumes
+    .filter(({ time }) => Date.parse(time) > nowMs + CLOCK_TOLERANCE_MS)
+    .map(
+      ({ name, time }) =>
+        `the backup of ${name} is dated ${timeOf(time)}: a clock is wrong, so it may not be the newest one`,
+    );
+}
+
+function describeDoubt(name: string, backups: readonly Backup[]): string {
+  const series = [...Map.groupBy(backups, originOf).values()];
+  const lines = series
+    .flatMap((one) => newestOf(one) ?? [])
+    .map(
+      ({ id, time, sizeBytes, fileCount }) =>
+        `  --id ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
+    );
+  return [
+    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty or a test copy. ` +
+      'Repeat the command with an earlier --at, or with the last backup of the one that you mean:',
+    ...lines,
+  ].join('\n');
+}
+
+/** Prefers the files that were saved with the data: newer ones may name a version of the application that does not fit it. */
+function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
+  const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
+  return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);
+}
+
+/** Such a backup has all files of its volume, and the newest data. But a dump among them may be old, or cut short. */
+function describeFailedRuns(volumes: readonly Backup[], eligible: readonly Backup[]): string[] {
+  return volumes
+    .filter(({ isOfFailedRun }) => isOfFailedRun)
+    .map(({ lineage, name }) => {
+      const good = eligible.findLast(
+        (one) => one.type === 'volume' && one.name === name && one.lineage === lineage && !one.isOfFailedRun,
+      );
+      const other = good
+        ? `. The last run that succeeded has --id ${good.id.slice(0, 8)}, of ${timeOf(good.time)}`
+        : '';
+      return `the backup of ${name} is from a run that failed, so a dump in it may be missing or old${other}`;
+    });
+}
+
+function describeMixedRuns(volumes: readonly Backup[]): string[] {
+  return [...Map.groupBy(volumes, ({ project }) => project)]
+    .filter(([project, backups]) => project !== undefined && new Set(backups.map(runOf)).size > 1)
+    .map(([project = '', backups]) => {
+      const times = few(backups.map(({ name, time }) => `${name} of ${timeOf(time)}`));
+      return `the volumes of project ${project} were not backed up together, so their data may not match: ${times}`;
+    });
+}
+
+/** Compose puts the name of the project before that of a volume, which users often leave out. */
+function nothingError({ repository, backups }: Stock, { volume, project }: Selection): AppError {
+  const name = volume ?? project;
+  if (name === undefined) return new AppError('not_found', `repository ${repository} has no backups`);
+  const type = volume === undefined ? 'project' : 'volume';
+  const names = [...byName(backups, type).keys()];
+  const near = names.find((one) => one.endsWith(`_${name}`)) ?? nearest(name, names);
+  const hint = near === undefined ? '"docker openebs backup ls" lists all' : `did you mean ${near}?`;
+  return new AppError(
+    'not_found',
+    `repository ${repository} has no backup of ${type} ${quote(name)}: ${hint}`,
+  );
+}
+
+/** Formats a time so that `--at` takes it. */
+function timeOf(time: string | number): string {
+  return `${new Date(time).toISOString().slice(0, 19)}Z`;
+}

@@ -1,0 +1,203 @@
+/** The operations that write the files of a backup: `restore` into a volume, and `extraction` into a directory of the host. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { Jobs } from '../../../dataplane/jobs/jobs.js';
+import { VOLUME_ID } from '../../../dataplane/volume-id.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { formatSize } from '../../../lib/size.js';
+import { plain } from '../../../lib/text.js';
+import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import {
+  type FillingKind,
+  fillingKind,
+  type FillingKindDeps,
+  type RunningFilling,
+} from '../../snapshots/filling/filling-kind.js';
+import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/filling/space.js';
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import { backupShape, DATA_PATH } from '../format.js';
+import type { Repositories } from '../repositories/repositories.js';
+import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
+import type { BackupReports } from '../watch/backup-reports.js';
+
+/** What these operations work with. */
+export interface RestoreKindDeps extends FillingKindDeps, RoomDeps {
+  readonly jobs: Jobs;
+  readonly restic: Pick<Restic, 'restore'>;
+  readonly repositories: Pick<Repositories, 'get'>;
+  readonly reports: Pick<BackupReports, 'restored'>;
+}
+
+/** Checks a `RestoreSource`. */
+export const restoreSourceShape = z.object({
+  repository: z.string(),
+  backup: backupShape,
+  /** Empty: all files. */
+  paths: z.array(z.string()).readonly(),
+  /** About what the files will take in the pool. Missing: unknown. */
+  neededBytes: z.number().optional(),
+  /** The values of `backup` and `backup-verify` at the time of the backup. */
+  schedules: z.record(z.string(), z.string()).optional(),
+  /** A host runs one job at a time for each value: `--all` must not start a hundred at once. */
+  queue: z.string(),
+});
+/** Says which files an operation restores. */
+export type RestoreSource = z.infer<typeof restoreSourceShape>;
+
+/** The parameters of an extraction. */
+export interface Extraction {
+  readonly directory: string;
+  readonly source: RestoreSource;
+}
+
+const MIB = 2 ** 20;
+/** This and the next two are about what a file system needs beyond the content of its files. */
+const BLOCK_BYTES = 4096;
+const FILE_SYSTEM_FACTOR = 1.15;
+const JOURNAL_BYTES = 128 * MIB;
+
+const withSource = z.object({ source: restoreSourceShape });
+
+/** True for a restore or an extraction that still needs the repository with this name. */
+export function isRestoringFrom({ parameters, state }: OperationRecord, repository: string): boolean {
+  return state === 'running' && withSource.safeParse(parameters).data?.source.repository === repository;
+}
+
+/** Returns the kind of operation that restores into a new or an existing volume. */
+export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
+  const queues = new KeyedMutex();
+  return fillingKind(deps, {
+    name: 'restore',
+    source: restoreSourceShape,
+    step: 'restoring the files',
+    check: (ctx, operation) => checkRoom(ctx, deps, operation),
+    fill(ctx, operation, directory) {
+      const { source } = operation.parameters;
+      return queues.run(source.queue, ctx.signal, () =>
+        twiceIfDamaged(async () => {
+          // The snapshot, and the volumes before this one in the queue, have taken space.
+          await checkRoom(ctx, deps, operation);
+          if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
+          await failPoint('before restore downloads');
+          await download(ctx, deps, operation, directory).catch(async (reason: unknown) => {
+            throw reason instanceof NoRoomError ? await explainNoRoom(ctx, deps, operation) : reason;
+          });
+        }),
+      );
+    },
+    adapt: (volume, source) =>
+      continuesSeries(volume.name, source) ? { ...volume, lineage: source.backup.lineage } : volume,
+    finish: (ctx, operation) => adoptSeries(ctx, deps, operation),
+  });
+}
+
+/** Returns the kind of operation that restores into a directory of its host. */
+export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction> {
+  return {
+    name: 'extraction',
+    parameters: z.object({ directory: z.string(), source: restoreSourceShape }),
+    steps: [
+      {
+        name: 'restoring the files',
+        run: (ctx, operation) =>
+          twiceIfDamaged(() => download(ctx, deps, operation, operation.parameters.directory)),
+      },
+    ],
+    // The directory is the user's. What a damaged repository has still given may be all that is left of the data.
+    undo: (ctx, operation) =>
+      operation.remark(ctx, `${operation.parameters.directory} may have a part of the files`),
+  };
+}
+
+function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<RestoreSource>): Promise<void> {
+  const { source, target, volume } = parameters;
+  const otherwise = target.isNew
+    ? 'choose another place with --pool or --node'
+    : 'choose another place with --as and --pool or --node, or a directory with --to';
+  return rejectUnlessRoom(ctx, deps, [{ name: volume, bytes: source.neededBytes ?? 0 }], otherwise);
+}
+
+/** Names a size that has room for the files even without holes. */
+async function explainNoRoom(
+  ctx: Ctx,
+  { records }: RestoreKindDeps,
+  { parameters: { source, target, volume: name } }: RunningFilling<RestoreSource>,
+): Promise<AppError> {
+  const { wantedBytes } = (await records.fetch(ctx, name)) ?? { wantedBytes: 0 };
+  const filesBytes = source.backup.sizeBytes + source.backup.fileCount * BLOCK_BYTES;
+  // The other files of the volume stay if only some paths are restored.
+  const keptBytes = source.paths.length > 0 && !target.isNew ? wantedBytes : 0;
+  const neededMib = Math.ceil((keptBytes + filesBytes * FILE_SYSTEM_FACTOR + JOURNAL_BYTES) / MIB);
+  const has = `volume ${name} has ${formatSize(wantedBytes)}`;
+  if (neededMib * MIB <= wantedBytes)
+    return new AppError(
+      'no_space',
+      `${has}, but no room for the files of the backup: free space in its pool ("docker openebs pool ls")`,
+    );
+  const size = `${String(neededMib)}M`;
+  const remedy = target.isNew
+    ? `restore it with "docker openebs backup restore ${source.backup.name} --size ${size}" and your other options`
+    : `run "docker openebs volume resize ${name} ${size}", and repeat the command`;
+  return new AppError(
+    'no_space',
+    `${has}, and no room for the files of the backup, which need up to ${size}: check that its pool has space, then ${remedy}`,
+  );
+}
+
+/**
+ * Over existing files, restic makes no holes, and deletes only at its end, when the volume may be full. So a restore begins with an
+ * empty volume, also when it is repeated.
+ */
+async function empty(
+  ctx: Ctx,
+  { jobs }: RestoreKindDeps,
+  { id, parameters }: RunningFilling<RestoreSource>,
+  directory: string,
+): Promise<void> {
+  const { code, errors } = await jobs.run(ctx, {
+    name: `empty-${id}`,
+    command: ['find', DATA_PATH, '-mindepth', '1', '-delete'],
+    mounts: [{ source: directory, target: DATA_PATH, isReadOnly: false }],
+    capabilities: ['DAC_OVERRIDE', 'FOWNER'],
+  });
+  if (code === 0) return;
+  const text = `cannot empty volume ${parameters.volume}: ${plain(errors[0] ?? '')}. Restore into a new volume with --as`;
+  throw new AppError('conflict', text);
+}
+
+async function download(
+  ctx: Ctx,
+  { repositories, restic }: RestoreKindDeps,
+  operation: RunningOperation<Pick<Extraction, 'source'>>,
+  dataDirectory: string,
+): Promise<void> {
+  const { backup, paths, repository } = operation.parameters.source;
+  await restic.restore(ctx, await repositories.get(ctx, repository), {
+    id: backup.id,
+    dataDirectory,
+    paths: paths.length === 0 ? undefined : paths,
+    onProgress(doneBytes, totalBytes) {
+      operation.reportProgress(doneBytes, totalBytes);
+    },
+  });
+}
+
+/** True if the volume becomes the one that was backed up. A lineage of another form would make its record unreadable. */
+function continuesSeries(volume: string, { backup, paths }: RestoreSource): boolean {
+  return volume === backup.name && paths.length === 0 && VOLUME_ID.test(backup.lineage);
+}
+
+async function adoptSeries(
+  ctx: Ctx,
+  { records, reports }: RestoreKindDeps,
+  { parameters: { volume: name, source } }: RunningFilling<RestoreSource>,
+): Promise<void> {
+  const volume = await records.fetch(ctx, name);
+  if (volume === null || !continuesSeries(name, source)) return;
+  const { id, lineage, time } = source.backup;
+  await records.change(ctx, volume, (now) => ({ ...now, lineage }));
+  const backup = { id, repository: source.repository, at: time };
+  await reports.restored(ctx, { volume, backup, formerSchedules: source.schedules });
+}

@@ -1,0 +1,98 @@
+/** The contract of restores, for the command `backup restore`. restores.ts implements it. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { Configuration } from '../../projects/manifest.js';
+import { type Backup, backupShape } from '../format.js';
+
+/** Checks a `RestoreWish`. */
+export const restoreWishShape = z.strictObject({
+  repository: z.string().optional(),
+  /** Without a volume and a project, the user wants everything. */
+  volume: z.string().optional(),
+  project: z.string().optional(),
+  /** Ignores later backups. Milliseconds since 1970. */
+  atMs: z.number().min(0).max(8e15).optional(),
+  /** Beginnings of IDs. Each chooses its backup, and those that were made together with it. */
+  ids: z.array(z.string().min(1)).readonly(),
+  /** Only these files and directories of the volume. Empty: all. */
+  paths: z.array(z.string()).readonly(),
+  /** The name of a new volume that gets the files. */
+  as: z.string().optional(),
+  /** A directory of this host that gets the files, in place of a volume. */
+  directory: z.string().startsWith('/').optional(),
+  /** The host and the pool of new volumes. */
+  node: z.string().optional(),
+  pool: z.string().optional(),
+  /** The size of a new volume, as for the option `size`. By default, the former one. */
+  size: z.string().optional(),
+  /** Stops the containers that use the volume, and starts them again afterwards. */
+  restart: z.boolean(),
+});
+/** What the user has asked for. */
+export type RestoreWish = z.infer<typeof restoreWishShape>;
+
+/** Checks a `PlannedRestore`. */
+export const plannedRestoreShape = z.strictObject({
+  backup: backupShape,
+  /** The name of a volume, or the path of a directory. */
+  target: z.string(),
+  /** create: a new volume. replace: files of an existing one. extract: into a directory. */
+  action: z.enum(['create', 'replace', 'extract']),
+  /** The ID of the operation that does it already. */
+  running: z.string().optional(),
+});
+/** What will happen with one backup. */
+export type PlannedRestore = z.infer<typeof plannedRestoreShape>;
+
+/** What a restore will do. */
+export interface RestorePlan {
+  /** Name of the repository. */
+  readonly repository: string;
+  readonly restores: readonly PlannedRestore[];
+  /** The backups of the files of projects. */
+  readonly projects: readonly Backup[];
+  readonly notes: readonly string[];
+  /** What it leaves out although the user has asked for it, and why. */
+  readonly problems: readonly string[];
+}
+
+/** Checks a `BeginRequest`. */
+export const beginRequestShape = z.strictObject({
+  wish: restoreWishShape,
+  planned: plannedRestoreShape,
+  /** The operations with the same value download one after the other. */
+  queue: z.string().max(64),
+});
+/** Asks for the operation that restores one backup of a plan. */
+export type BeginRequest = z.infer<typeof beginRequestShape>;
+
+/** An operation that restores. */
+export interface BegunRestore {
+  readonly operation: string;
+  readonly notes: readonly string[];
+}
+
+/** The files of a project as its backup has them. The command writes them, and must not trust their paths. */
+export interface RestoredProject extends Pick<Configuration, 'source' | 'files'> {
+  readonly name: string;
+}
+
+/** The files of a project, with what the user should know before starting it. */
+export interface ProjectBackup extends RestoredProject {
+  /** Docker's names of the volumes in its files. */
+  readonly volumes: readonly string[];
+  readonly notes: readonly string[];
+}
+
+/** Restores backups, from any host. */
+export interface RestoreRequests {
+  /**
+   * Chooses the backups, and finds most reasons for a failure. Changes nothing.
+   * @throws `not_found`; `invalid_argument`; `conflict` and `in_use` with the remedy; RepositoryError
+   */
+  plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan>;
+  /** Begins the operation for one backup of a plan. It never replaces a volume that did not exist at the time of the plan. */
+  begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore>;
+  /** Reads the backup of a project's files. */
+  readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup>;
+}

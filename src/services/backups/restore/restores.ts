@@ -1,0 +1,422 @@
+/** Implements `RestoreRequests`: decides what happens to each volume, and begins one operation for each. */
+import { posix } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { notificationKinds } from '../../../lib/notification-kinds.js';
+import { formatSize, parseSize } from '../../../lib/size.js';
+import { few, quote } from '../../../lib/text.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import type { Operations } from '../../../operations/operations.js';
+import { hasName } from '../../../cluster/scheduler/built-in.js';
+import type { FillingKind } from '../../snapshots/filling/filling-kind.js';
+import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
+import type { VolumeDeps } from '../../../volumes/deps.js';
+import { lineageOf, lostSchedulesOf, parseSchedules } from '../../../volumes/records/backup-plan.js';
+import { isShared, parseVolumeName, replicaOf, storingNode } from '../../../volumes/records/volume.js';
+import type { VolumeService } from '../../../volumes/requests/volume-service.js';
+import { queryHostPools } from '../../../volumes/space/pool-query.js';
+import { takenNameError } from '../../../volumes/volume-errors.js';
+import type { Backup, VolumeDescription } from '../format.js';
+import type { Repositories } from '../repositories/repositories.js';
+import type { Repository, Restic } from '../restic/restic.js';
+import type { Notifications } from '../watch/notifications.js';
+import { chooseBackups, newerBackups, subjectOf, wantsAll } from './choice.js';
+import { type OpenBackup, readProjectBackup, readVolumeDescription, recreationOf } from './descriptions.js';
+import {
+  type Extraction,
+  extractionKind,
+  restoreKind,
+  type RestoreKindDeps,
+  type RestoreSource,
+  restoreSourceShape,
+} from './restore-kinds.js';
+import type {
+  BeginRequest,
+  BegunRestore,
+  PlannedRestore,
+  ProjectBackup,
+  RestorePlan,
+  RestoreRequests,
+  RestoreWish,
+} from './restore-requests.js';
+
+/** What restores work with. */
+export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isSharedPool' | 'defaults' | 'link'> {
+  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
+  readonly repositories: Repositories;
+  readonly notifications: Pick<Notifications, 'noteFormer'>;
+  readonly service: Pick<VolumeService, 'get'>;
+}
+
+/** What a plan knows when it decides about one volume. */
+interface Planning {
+  readonly wish: RestoreWish;
+  readonly repository: Repository;
+  readonly operations: readonly OperationRecord[];
+}
+
+/** What the repositories that a restore does not use mean for it. */
+interface Elsewhere {
+  /** The `subjectOf` each backup that is newer there. */
+  readonly newer: string[];
+  readonly notes: string[];
+  readonly problems: string[];
+}
+
+/** A repository that was lost with the hosts must not hold up the restore from another. */
+const OTHER_REPOSITORY_MS = 60_000;
+
+const withSource = z.object({ source: restoreSourceShape });
+
+/** Restores backups. Its kinds of operations must be given to the runner. */
+export class Restores implements RestoreRequests {
+  readonly kinds: readonly OperationKind[];
+  readonly #deps: RestoreDeps;
+  readonly #restore: FillingKind<RestoreSource>;
+  readonly #extraction: OperationKind<Extraction>;
+
+  constructor(deps: RestoreDeps) {
+    this.#deps = deps;
+    this.#restore = restoreKind(deps);
+    this.#extraction = extractionKind(deps);
+    this.kinds = [this.#restore, this.#extraction];
+  }
+
+  async plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan> {
+    const { operations, records, repositories, restic } = this.#deps;
+    await this.#rejectUnknownPlace(ctx, wish);
+    const repository = await repositories.get(ctx, wish.repository ?? this.#repositoryOf(wish));
+    const presentOf = (name: string) => {
+      const volume = records.readableVolume(name);
+      return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
+    };
+    const backups = await restic.list(ctx, repository);
+    const elsewhere = await this.#lookElsewhere(ctx, wish, repository, backups);
+    if (elsewhere.problems.length > 0 && (!wantsAll(wish) || backups.length === 0))
+      throw new AppError('conflict', elsewhere.problems.join('\n'));
+    const isCurrent = (backup: Backup) =>
+      !elsewhere.newer.includes(subjectOf(backup)) || wish.ids.some((id) => backup.id.startsWith(id));
+    const choice = chooseBackups(
+      { repository: repository.name, backups, nowMs: Date.now(), presentOf },
+      wish,
+    );
+    const planning = { wish, repository, operations: await operations.list(ctx) };
+    const restores: PlannedRestore[] = [];
+    const notes = [...choice.notes, ...elsewhere.notes];
+    const problems = [...choice.problems, ...elsewhere.problems];
+    for (const backup of choice.volumes.filter(isCurrent)) {
+      try {
+        const planned = await this.#planOne(ctx, planning, backup);
+        if (planned === null) notes.push(`volume ${backup.name} exists already, and stays as it is`);
+        else restores.push(planned);
+      } catch (reason) {
+        if (!wantsAll(wish) || !hasCode(reason, 'conflict', 'invalid_argument')) throw reason;
+        problems.push(reason.message);
+      }
+    }
+    return {
+      repository: repository.name,
+      restores,
+      projects: choice.projects.filter(isCurrent),
+      notes,
+      problems,
+    };
+  }
+
+  async begin(ctx: Ctx, { wish, planned, queue }: BeginRequest): Promise<BegunRestore> {
+    const { node, operations, repositories, restic } = this.#deps;
+    const { action, backup, target } = planned;
+    const repository = await repositories.get(ctx, wish.repository);
+    const source = { repository: repository.name, backup, paths: pathsOf(wish), queue };
+    if (action === 'extract') {
+      const request = { subject: target, volumes: [], node, parameters: { directory: target, source } };
+      return { operation: (await operations.begin(ctx, this.#extraction, request)).id, notes: [] };
+    }
+    const reading = readVolumeDescription(ctx, { restic, repository, backup });
+    if (action === 'replace') {
+      // An existing volume can do without a description.
+      const description = await reading.catch(() => undefined);
+      const request = {
+        volume: target,
+        source: withDescription(source, description),
+        target: { isNew: false, restart: wish.restart },
+      } as const;
+      const { id } = await this.#restore.begin(ctx, request);
+      return { operation: id, notes: await this.#noteLostSettings(ctx, planned, source, description) };
+    }
+    const description = await reading;
+    const { notes, ...creation } = recreationOf(backup, description, {
+      name: target,
+      node: wish.node,
+      pool: wish.pool,
+      size: wish.size,
+      hasPool: await this.#poolCheckOf(ctx, wish.node ?? node),
+      repositories: (await repositories.list(ctx)).map(({ name }) => name),
+      repository: repository.name,
+    });
+    const { id } = await this.#restore.begin(ctx, {
+      volume: target,
+      source: withDescription(source, description),
+      target: { isNew: true, ...creation },
+    });
+    const lost = await this.#noteLostSettings(ctx, planned, source, description);
+    return { operation: id, notes: [...notes, ...lost] };
+  }
+
+  /** Says which settings of the former cluster this one lacks. It sets none of them: they would apply to other volumes, too. */
+  async #noteLostSettings(
+    ctx: Ctx,
+    { action, backup, target }: PlannedRestore,
+    { paths, repository }: RestoreSource,
+    description: VolumeDescription | undefined,
+  ): Promise<string[]> {
+    const { notifications, records, repositories } = this.#deps;
+    const volume = action === 'replace' ? records.readableVolume(target) : null;
+    const isBackupOfThisVolume = volume !== null && volume.id === backup.source;
+    if (description === undefined || target !== backup.name || paths.length > 0 || isBackupOfThisVolume)
+      return [];
+    const own = volume ?? {
+      backupSchedule: description.options['backup'] ?? '',
+      backupVerification: description.options['backup-verify'] ?? '',
+    };
+    const defaults = records.backupDefault();
+    const lost = lostSchedulesOf(parseSchedules(description.schedules), own, defaults);
+    const notes: string[] = [];
+    if (lost.length > 0) {
+      const { name } = await repositories.get(ctx, defaults?.backupRepository);
+      const options = [...lost, ...(name === repository ? [] : [`backup-repo=${repository}`])].join(' ');
+      notes.push(
+        `restored volumes have lost their schedule. To set it again: docker openebs backup default ${options}`,
+      );
+    }
+    for (const kind of notificationKinds.filter((one) => description.notifications?.includes(one)))
+      if (await notifications.noteFormer(ctx, kind))
+        notes.push(
+          `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs backup notify set ${kind}`,
+        );
+    return notes;
+  }
+
+  async readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup> {
+    const { repositories, restic } = this.#deps;
+    return readProjectBackup(ctx, { restic, repository: await repositories.get(ctx, repository), backup });
+  }
+
+  /** After a change of `backup-repo`, the former repository keeps stale backups for ever. */
+  async #lookElsewhere(
+    ctx: Ctx,
+    wish: RestoreWish,
+    used: Repository,
+    backups: readonly Backup[],
+  ): Promise<Elsewhere> {
+    const { records, repositories, restic } = this.#deps;
+    const found: Elsewhere = { newer: [], notes: [], problems: [] };
+    if (wish.repository !== undefined || (wish.ids.length > 0 && !wantsAll(wish))) return found;
+    const isLeftAlone = ({ lineage, name }: Backup) => {
+      const volume = records.readableVolume(name);
+      return wantsAll(wish) && volume !== null && lineageOf(volume) === lineage;
+    };
+    for (const other of (await repositories.list(ctx)).filter(({ name }) => name !== used.name)) {
+      const listed = await restic
+        .list(withDeadline(ctx, OTHER_REPOSITORY_MS), other)
+        .catch((reason: unknown) => {
+          ctx.signal.throwIfAborted();
+          found.notes.push(
+            `cannot check repository ${other.name} for newer backups: ${AppError.from(reason).message}`,
+          );
+          return [];
+        });
+      const newer = newerBackups(backups, listed, wish);
+      found.newer.push(...newer.map(subjectOf));
+      const needed = newer.filter((one) => one.type === 'volume' && !isLeftAlone(one));
+      const text =
+        `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(subjectOf))}: ` +
+        `repeat the command with --repo ${other.name}, or with --repo ${used.name} for what that one has`;
+      if (needed.length > 0) found.problems.push(text);
+      else if (newer.length > 0) found.notes.push(text);
+    }
+    return found;
+  }
+
+  /** A volume that exists knows where its last backup is. */
+  #repositoryOf({ volume }: RestoreWish): string | undefined {
+    const { records, repositories } = this.#deps;
+    const last = volume === undefined ? undefined : records.readableVolume(volume)?.backups?.last?.repository;
+    const wanted = last ?? records.backupDefault()?.backupRepository;
+    return repositories.known().find(({ name }) => name === wanted)?.name;
+  }
+
+  /** Returns null for a volume that `--all` leaves alone. So users can repeat that command while their containers run. */
+  async #planOne(ctx: Ctx, planning: Planning, backup: Backup): Promise<PlannedRestore | null> {
+    const { wish, repository } = planning;
+    const open = { restic: this.#deps.restic, repository, backup };
+    await this.#rejectMissingPaths(ctx, open, pathsOf(wish));
+    const target = wish.directory ?? parseVolumeName(wish.as ?? backup.name);
+    const running = this.#findRunning(planning, backup, target);
+    if (wish.directory !== undefined) return { backup, target, action: 'extract', running };
+    const volume = await this.#deps.records.fetchRecord(ctx, target);
+    if (volume === null || volume.status === 'removing') return { backup, target, action: 'create', running };
+    if (running !== undefined)
+      return { backup, target, action: isBeingCreated(volume) ? 'create' : 'replace', running };
+    if (wish.as !== undefined) throw takenNameError(target);
+    await this.#rejectIfLost(ctx, volume);
+    if (wantsAll(wish)) return leaveAlone(volume, backup);
+    await this.#rejectUnlessReplaceable(ctx, open, wish, volume);
+    return { backup, target, action: 'replace' };
+  }
+
+  /** A second operation must not wait its turn: it would replace what containers write after the first. */
+  #findRunning({ operations, wish }: Planning, backup: Backup, target: string): string | undefined {
+    const running = operations.find(
+      ({ kind, node, subject, state }) =>
+        state === 'running' &&
+        subject === target &&
+        (kind === this.#restore.name || (kind === this.#extraction.name && node === this.#deps.node)),
+    );
+    if (running === undefined) return undefined;
+    const { source } = withSource.parse(running.parameters);
+    if (source.backup.id === backup.id && isDeepStrictEqual(source.paths, pathsOf(wish))) return running.id;
+    const text = `another restore of ${target} is running: wait for its end, or run "docker openebs operation cancel ${running.id}"`;
+    throw new AppError('conflict', text);
+  }
+
+  /** restic would restore nothing, and report a success. */
+  async #rejectMissingPaths(
+    ctx: Ctx,
+    { repository, backup }: OpenBackup,
+    paths: readonly string[],
+  ): Promise<void> {
+    if (paths.length === 0) return;
+    const list = (wanted: readonly string[]) =>
+      this.#deps.restic.listFiles(ctx, repository, backup.id, wanted);
+    const found = new Set((await list(paths)).map(({ path }) => path));
+    const missing = paths.filter((path) => !found.has(path)).map((path) => quote(path, 200));
+    if (missing.length === 0) return;
+    const top = (await list(['/'])).filter(({ path }) => path !== '/').map(({ path }) => quote(path));
+    throw new AppError(
+      'not_found',
+      `backup ${backup.id.slice(0, 8)} of ${backup.name} has no ${few(missing)}. Choose an earlier one with --at, ` +
+        `or check the path: it begins in the volume, which has ${few(top, 10) || 'no files'}`,
+    );
+  }
+
+  async #rejectIfLost(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { records, service } = this.#deps;
+    const { name } = volume;
+    const { state } = (await service.get(ctx, name)).status;
+    if (state !== 'lost' && state !== 'unavailable') return;
+    const node = storingNode(volume) ?? this.#deps.node;
+    const host = records.nodeName(node);
+    const place = isShared(volume) ? `in pool ${replicaOf(volume).pool}` : `on host ${host}`;
+    const remove = `remove its containers, run "docker volume rm ${name}"`;
+    const remedy =
+      state === 'unavailable'
+        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", which gives up all its volumes, ${remove}`
+        : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
+    throw new AppError(
+      'conflict',
+      `cannot restore into volume ${name}: ${remedy}, and repeat the command. ` +
+        'That gives up all that is newer than the backup. To check the backup first, restore it under another name with --as',
+    );
+  }
+
+  async #rejectUnlessReplaceable(
+    ctx: Ctx,
+    open: OpenBackup,
+    wish: RestoreWish,
+    volume: VolumeRecord,
+  ): Promise<void> {
+    const { name } = volume;
+    if (wish.volume !== undefined && (wish.node ?? wish.pool) !== undefined) {
+      const text = `volume ${name} exists, and a restore does not move it: leave --node and --pool out, or add --as`;
+      throw new AppError('invalid_argument', text);
+    }
+    if (wish.size !== undefined) {
+      const text = `volume ${name} exists: leave --size out, and first run "docker openebs volume resize ${name} SIZE"`;
+      throw new AppError('invalid_argument', text);
+    }
+    await this.#deps.users.check(ctx, [volume], wish.restart).catch((cause: unknown) => {
+      if (wish.project === undefined || !hasCode(cause, 'in_use')) throw cause;
+      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} stop"`;
+      throw new AppError('in_use', text, { cause });
+    });
+    if (pathsOf(wish).length === 0) await rejectIfTooSmall(ctx, open, volume);
+  }
+
+  /** The creation would notice it, too, but only after other volumes of the project have been replaced. */
+  async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreWish): Promise<void> {
+    const { records } = this.#deps;
+    if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
+      throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs node ls" lists all`);
+    if (pool === undefined) return;
+    const hasPool = await this.#poolCheckOf(ctx, node ?? this.#deps.node);
+    if (hasPool(pool)) return;
+    const host = node ?? records.nodeName(this.#deps.node);
+    throw new AppError(
+      'not_found',
+      `host ${host} has no pool ${quote(pool)}: "docker openebs pool ls" lists all`,
+    );
+  }
+
+  /** Returns a function that tells whether the host has a pool. One that it cannot read at the moment counts. */
+  async #poolCheckOf(ctx: Ctx, host: string): Promise<(pool: string) => boolean> {
+    const { defaults, isSharedPool, records } = this.#deps;
+    const found = records.nodeRecords().find((one) => hasName(one, host));
+    const present = found && (await queryHostPools(ctx, this.#deps, found));
+    const pools = [...Object.keys({ ...found?.pools, ...present }), ...(found?.unmountedPools ?? [])];
+    return (pool) => pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
+  }
+}
+
+/** The size of a backup includes holes, and what its volume took includes deleted files. So the smaller one is nearer to the truth. */
+function withDescription(source: RestoreSource, description: VolumeDescription | undefined): RestoreSource {
+  if (description === undefined || source.paths.length > 0) return source;
+  const { allocatedBytes } = description;
+  const neededBytes =
+    allocatedBytes === undefined ? undefined : Math.min(source.backup.sizeBytes, allocatedBytes);
+  return { ...source, neededBytes, schedules: parseSchedules(description.schedules) };
+}
+
+function isBeingCreated({ filling }: VolumeRecord): boolean {
+  return filling !== undefined && filling.snapshot === undefined;
+}
+
+/** Returns absolute paths in the volume, which `..` cannot leave. Empty: all files. */
+function pathsOf({ paths }: RestoreWish): string[] {
+  const absolute = [...new Set(paths.map((path) => posix.resolve('/', path)))];
+  if (!absolute.includes('/')) return absolute;
+  throw new AppError(
+    'invalid_argument',
+    'a path names the whole volume: name a file or a directory, or leave --path out',
+  );
+}
+
+function leaveAlone(volume: VolumeRecord, backup: Backup): null {
+  if (lineageOf(volume) === backup.lineage && volume.filling === undefined) return null;
+  const { name } = volume;
+  throw new AppError(
+    'conflict',
+    `volume ${name} is not restored, because another volume has its name, perhaps an empty one from "docker compose up". ` +
+      `To replace its files, run "docker openebs backup restore ${name} --id ${backup.id.slice(0, 8)}"`,
+  );
+}
+
+/** The size of a backup includes holes, so it alone proves nothing. */
+async function rejectIfTooSmall(
+  ctx: Ctx,
+  open: OpenBackup,
+  { name, wantedBytes }: VolumeRecord,
+): Promise<void> {
+  if (open.backup.sizeBytes <= wantedBytes) return;
+  const { size = '' } = (await readVolumeDescription(ctx, open)).options;
+  const formerBytes = parseSize(size) ?? 0;
+  if (formerBytes <= wantedBytes) return;
+  throw new AppError(
+    'conflict',
+    `volume ${name} has ${formatSize(wantedBytes)}, and its backup needs up to ${formatSize(formerBytes)}: ` +
+      `first run "docker openebs volume resize ${name} ${size.replace(' ', '')}"`,
+  );
+}

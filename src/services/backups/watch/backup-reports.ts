@@ -1,0 +1,52 @@
+/** The contract by which backups, restores and verifications report how they have ended. */
+import type { Ctx } from '../../../context.js';
+import type { Decline } from '../../../lib/sharp-drops.js';
+import type { KnownBackup } from '../../../cluster/state/records.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+
+/**
+ * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users have set. Each call can be
+ * repeated, and ignores volumes that were removed. It rejects only if shared state is unavailable, never because of a URL.
+ */
+export interface BackupReports {
+  /** Call it once for the whole run, when the repository has all of it. */
+  backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void>;
+  /** Call it also if a schedule cannot begin the backup, but not for a cancellation. */
+  backupFailed(ctx: Ctx, run: FailedRun): Promise<void>;
+  /** Call it when a schedule has removed the old backups of these volumes, or has failed to for this reason. It calls no URL. */
+  retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void>;
+  /** Call it after each check of the repository with this name. `damage` is the error's message, or null if it is intact. */
+  repositoryChecked(ctx: Ctx, repository: string, damage: string | null): Promise<void>;
+  /** Call it after each scheduled backup with all sharp drops of the volume. It announces the new ones. */
+  dropsFound(
+    ctx: Ctx,
+    volume: VolumeKey,
+    repository: Pick<Repository, 'id' | 'name'>,
+    drops: readonly Decline<Backup>[],
+  ): Promise<void>;
+  /** Call it when a volume has the files of a backup of its own lineage. It then counts as its last one, unless it has a newer one. */
+  restored(ctx: Ctx, restored: RestoredVolume): Promise<void>;
+}
+
+/** A volume with the backup from which it was restored. */
+export interface RestoredVolume extends VolumeBackup {
+  /** The values of `backup` and `backup-verify` at the time of that backup. */
+  readonly formerSchedules?: Readonly<Record<string, string>> | undefined;
+}
+
+/** A volume with one of its backups. */
+export interface VolumeBackup {
+  readonly volume: VolumeKey;
+  readonly backup: KnownBackup;
+}
+
+/** A run that has failed. */
+export interface FailedRun {
+  /** What users call its object: the name of a volume or of a project. */
+  readonly subject: string;
+  readonly volumes: readonly VolumeKey[];
+  /** For users, with the remedy, and without secrets. */
+  readonly reason: string;
+}

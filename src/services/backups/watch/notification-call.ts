@@ -1,0 +1,111 @@
+/** Calls the URL of a notification, in the form that its service takes. No error contains more of the URL than its host. */
+import { request as requestHttp } from 'node:http';
+import { request as requestHttps } from 'node:https';
+import { urlToHttpOptions } from 'node:url';
+import { type Ctx, withDeadline } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { formatDuration } from '../../../lib/duration.js';
+import { openHttp, readText } from '../../../lib/http-call.js';
+import type { NotificationKind } from '../../../lib/notification-kinds.js';
+
+/** What a notification says. */
+export interface Notice {
+  /** `test` must not look like a backup to a service that waits for one. */
+  readonly outcome: 'success' | 'failure' | 'test';
+  readonly text: string;
+  /** What is wrong with the backups of other volumes, one sentence for each. */
+  readonly otherProblems: readonly string[];
+}
+
+interface Call {
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+}
+
+interface Service {
+  callFor(url: URL, notice: Notice): Call;
+  /** True if the service has ignored the call, although its status says success. */
+  hasIgnored(answer: string): boolean;
+}
+
+const TIMEOUT_MS = 10_000;
+const MAX_ANSWER_BYTES = 64 * 1024;
+/** ntfy turns a message of more than 4,096 bytes into an attachment. */
+const MAX_BODY_BYTES = 4000;
+
+const services: Readonly<Record<NotificationKind, Service>> = {
+  healthchecks: {
+    // One check stands for all volumes, so the success of one must not hide the failure of another.
+    callFor(url, { outcome, text, otherProblems }) {
+      const suffixes = { test: '/log', failure: '/fail', success: otherProblems.length > 0 ? '/fail' : '' };
+      const target = new URL(url);
+      target.pathname = url.pathname.replace(/\/$/, '') + suffixes[outcome];
+      return { url: target, headers: {}, body: [text, ...otherProblems].join('\n') };
+    },
+    hasIgnored: (answer) => answer.startsWith('OK ('),
+  },
+  ntfy: {
+    callFor(url, { outcome, text }) {
+      const headers = {
+        success: { title: 'openebs: success', priority: 'low' },
+        failure: { title: 'openebs: failure', priority: 'high', tags: 'warning' },
+        test: { title: 'openebs: test' },
+      };
+      return { url, headers: headers[outcome], body: text };
+    },
+    hasIgnored: () => false,
+  },
+};
+
+/**
+ * Checks the URL of a notification.
+ * @throws `invalid_argument`
+ */
+export function parseNotificationUrl(text: string): URL {
+  const url = URL.parse(text.trim());
+  if (url !== null && ['http:', 'https:'].includes(url.protocol)) return url;
+  throw new AppError('invalid_argument', 'the URL is invalid: it must begin with https:// or http://');
+}
+
+/**
+ * Sends the notice once.
+ * @throws `unavailable` if a later call may succeed; `conflict` if the service rejects it
+ */
+export async function callService(ctx: Ctx, kind: NotificationKind, url: URL, notice: Notice): Promise<void> {
+  const service = services[kind];
+  const { status, answer } = await post(ctx, service.callFor(url, notice));
+  const answered = `${url.host} has answered with status ${String(status)}`;
+  if (status >= 500 || status === 429) throw new AppError('unavailable', answered);
+  if (status >= 300) throw new AppError('conflict', `${answered}: check the URL`);
+  if (service.hasIgnored(answer))
+    throw new AppError(
+      'conflict',
+      `${url.host} has ignored the call: check the URL, and the limits of the check`,
+    );
+}
+
+interface Answer {
+  readonly status: number;
+  readonly answer: string;
+}
+
+async function post(ctx: Ctx, { url, headers, body }: Call): Promise<Answer> {
+  const { signal } = withDeadline(ctx, TIMEOUT_MS);
+  const send = url.protocol === 'https:' ? requestHttps : requestHttp;
+  const allHeaders = { ...headers, 'content-type': 'text/plain; charset=utf-8' };
+  try {
+    const options = { ...urlToHttpOptions(url), method: 'POST', headers: allHeaders, agent: false, signal };
+    const response = await openHttp(send, options, Buffer.from(body).toString('utf8', 0, MAX_BODY_BYTES));
+    return {
+      status: response.statusCode ?? 0,
+      answer: await readText(response, 'the answer', MAX_ANSWER_BYTES),
+    };
+  } catch (reason) {
+    ctx.signal.throwIfAborted();
+    // The message of the error may quote the URL.
+    const { code = 'invalid answer' } = reason as NodeJS.ErrnoException;
+    const cause = signal.aborted ? `no answer within ${formatDuration(TIMEOUT_MS)}` : code;
+    throw new AppError('unavailable', `cannot call ${url.host}: ${cause}`);
+  }
+}

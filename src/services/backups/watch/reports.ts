@@ -1,0 +1,165 @@
+/** Writes the ends of backups, restores and verifications into the records of their volumes, and announces them. */
+import type { Ctx } from '../../../context.js';
+import type { OwnEvents } from '../../../docker/own-events.js';
+import { hasCode } from '../../../errors.js';
+import type { Decline } from '../../../lib/sharp-drops.js';
+import type { BackupSummary, SizeDrop } from '../../../cluster/state/records.js';
+import { backupHealthOfAll, describeDrop, releasedUpTo } from '../../../volumes/records/backup-health.js';
+import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+import type { BackupReports, FailedRun, RestoredVolume, VolumeBackup } from './backup-reports.js';
+import type { Notifications } from './notifications.js';
+
+/** Where the reports go. */
+export interface ReportsDeps {
+  readonly records: Pick<VolumeRecords, 'change' | 'volumes' | 'backupDefault'>;
+  readonly notifications: Pick<Notifications, 'send'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}
+
+/** Each host keeps the records of all volumes in memory, and restic can print pages of errors. */
+const MAX_REASON_LENGTH = 1000;
+/** For the same reason, a record names only this many of the oldest drops, and the newest one. */
+const MOST_OLD_DROPS = 4;
+
+/** Reports the runs of this host. */
+export class Reports implements BackupReports {
+  readonly #deps: ReportsDeps;
+
+  constructor(deps: ReportsDeps) {
+    this.#deps = deps;
+  }
+
+  async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
+    for (const { volume, backup } of backups) {
+      await this.#change(ctx, volume, (now) => ({ ...now, last: backup, failure: undefined }));
+      this.#note('create', volume, { backup: backup.id, repository: backup.repository });
+    }
+    await this.#announce(ctx, 'success', `The backup of ${subject} has succeeded.`);
+  }
+
+  async backupFailed(ctx: Ctx, { subject, volumes, reason }: FailedRun): Promise<void> {
+    const failure = failureOf(reason);
+    for (const volume of volumes) {
+      await this.#change(ctx, volume, (now) => ({ ...now, failure }));
+      this.#note('fail', volume, { reason: failure.reason });
+    }
+    await this.#announce(ctx, 'failure', `The backup of ${subject} has failed: ${failure.reason}`);
+  }
+
+  async retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void> {
+    for (const volume of volumes)
+      await this.#change(ctx, volume, (now) => {
+        if (failure === null) return { ...now, retentionFailure: undefined };
+        const count = (now.retentionFailure?.count ?? 0) + 1;
+        return { ...now, retentionFailure: { ...failureOf(failure), count } };
+      });
+  }
+
+  async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
+    const volumes = this.#deps.records.volumes();
+    if (reason === null) {
+      for (const volume of volumes.filter(({ backups }) => backups?.damage?.repository === repository))
+        await this.#change(ctx, volume, (now) => ({ ...now, damage: undefined }));
+      return;
+    }
+    const damage = { ...failureOf(reason), repository };
+    for (const volume of volumes.filter(({ backups }) => backups?.last?.repository === repository))
+      await this.#change(ctx, volume, (now) => ({ ...now, damage }));
+    const attributes = { reason: damage.reason };
+    this.#deps.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
+    await this.#announce(ctx, 'failure', `Backups may not be restorable: ${damage.reason}`);
+  }
+
+  async dropsFound(
+    ctx: Ctx,
+    volume: VolumeKey,
+    repository: Pick<Repository, 'id' | 'name'>,
+    found: readonly Decline<Backup>[],
+  ): Promise<void> {
+    const known = this.#deps.records.volumes().find(({ id }) => id === volume.id)?.backups?.drops ?? [];
+    if (known.length + found.length === 0) return;
+    const drops = found
+      .filter((drop, index) => index < MOST_OLD_DROPS || drop === found.at(-1))
+      .map((drop) => sizeDropOf(drop, repository));
+    // The record comes last: after a crash, a second message is better than none.
+    for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
+      this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });
+      const remedy = '"docker openebs status" says how to restore or release it';
+      await this.#announce(ctx, 'failure', `Volume ${volume.name}: ${describeDrop(drop)}. ${remedy}.`);
+    }
+    await this.#change(ctx, volume, (now) => {
+      const open = drops.filter(({ after }) => after.sequence > releasedUpTo(now, repository.id));
+      return { ...now, drops: open.length > 0 ? open : undefined };
+    });
+  }
+
+  async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoredVolume): Promise<void> {
+    await this.#change(ctx, volume, (now) =>
+      now.last && Date.parse(now.last.at) > Date.parse(backup.at)
+        ? now
+        : { ...now, last: backup, formerSchedules },
+    );
+    this.#note('restore', volume, { backup: backup.id, repository: backup.repository });
+  }
+
+  /** Call it when this backup was restored and compared. */
+  async verified(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
+    const verifiedAt = new Date().toISOString();
+    await this.#change(ctx, volume, (now) => ({
+      ...now,
+      verifiedAt,
+      verifyFailure: undefined,
+      damage: undefined,
+    }));
+    this.#note('verify', volume, { backup: backup.id, repository: backup.repository });
+    await this.#announce(ctx, 'success', `The verification of the backup of ${volume.name} has succeeded.`);
+  }
+
+  /** Call it also if a schedule cannot begin the verification, but not for a cancellation. */
+  async verificationFailed(ctx: Ctx, volume: VolumeKey, reason: string): Promise<void> {
+    const verifyFailure = failureOf(reason);
+    await this.#change(ctx, volume, (now) => ({ ...now, verifyFailure }));
+    this.#note('verify-fail', volume, { reason: verifyFailure.reason });
+    const text = `The verification of the backup of ${volume.name} has failed: ${verifyFailure.reason}`;
+    await this.#announce(ctx, 'failure', text);
+  }
+
+  #announce(ctx: Ctx, outcome: 'success' | 'failure', text: string): Promise<void> {
+    const { notifications, records } = this.#deps;
+    const problems = Object.entries(backupHealthOfAll(records)).flatMap(([name, health]) =>
+      health.problems.map((problem) => `volume ${name}: ${problem.text}`),
+    );
+    return notifications.send(ctx, { outcome, text, otherProblems: outcome === 'success' ? problems : [] });
+  }
+
+  async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {
+    try {
+      await this.#deps.records.change(ctx, volume, (now) => ({ ...now, backups: change(now.backups ?? {}) }));
+    } catch (reason) {
+      if (!hasCode(reason, 'not_found')) throw reason;
+    }
+  }
+
+  #note(action: string, { name }: VolumeKey, attributes: Record<string, string>): void {
+    this.#deps.events.note({ type: 'backup', action, actorId: name, attributes });
+  }
+}
+
+function sizeDropOf(
+  { after, before, copies }: Decline<Backup>,
+  repository: Pick<Repository, 'id' | 'name'>,
+): SizeDrop {
+  return {
+    before: { id: before.id, repository: repository.name, at: before.time },
+    fromBytes: before.sizeBytes,
+    toBytes: after.sizeBytes,
+    after: { repositoryId: repository.id, sequence: after.sequence ?? 0 },
+    kept: copies.map(({ id }) => id.slice(0, 8)),
+  };
+}
+
+function failureOf(reason: string): NonNullable<BackupSummary['failure']> {
+  return { at: new Date().toISOString(), reason: reason.slice(0, MAX_REASON_LENGTH) };
+}

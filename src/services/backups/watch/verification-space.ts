@@ -1,0 +1,54 @@
+/** Keeps the temporary volume of a verification from taking the space that the other volumes of its pool need. */
+import type { Ctx } from '../../../context.js';
+import { shortfallOf } from '../../../dataplane/pools/pool-space.js';
+import type { Store } from '../../../dataplane/pools/store.js';
+import { AppError } from '../../../errors.js';
+import { formatSize } from '../../../lib/size.js';
+import { isAborted, sleep } from '../../../lib/sleep.js';
+
+/** What a verification will take, and from where. */
+export interface SpaceNeed {
+  readonly pool: string;
+  /** The name of this host. */
+  readonly host: string;
+  /** An estimate. */
+  readonly bytes: number;
+}
+
+const WATCH_MS = 250;
+const REMEDY = 'Make room, or use another place: "docker openebs backup verify" takes --pool and --node';
+
+/**
+ * Runs `work`, which may take half of what the pool has beyond its reserve. Aborts it when less than the other half is left, whoever
+ * has taken the space: the estimate may be too low, and containers write meanwhile.
+ * @throws `no_space`
+ */
+export async function withinHalfOfPool(
+  ctx: Ctx,
+  store: Pick<Store, 'diskOf'>,
+  { pool, host, bytes }: SpaceNeed,
+  work: (ctx: Ctx) => Promise<void>,
+): Promise<void> {
+  const spareBytes = async () => -shortfallOf(await store.diskOf(pool));
+  const halfBytes = Math.floor((await spareBytes()) / 2);
+  const cause = `pool ${pool} on host ${host} has too little free space for a temporary copy`;
+  const rule = 'a verification takes at most half of it';
+  if (bytes > halfBytes)
+    throw new AppError('no_space', `${cause} of ${formatSize(bytes)}: ${rule}. ${REMEDY}`);
+  const [shortage, end] = [new AbortController(), new AbortController()];
+  const watch = async () => {
+    while (!isAborted(end.signal)) {
+      // A pool that does not answer makes the restore fail by itself.
+      if ((await spareBytes().catch(() => halfBytes)) < halfBytes) shortage.abort();
+      await sleep(WATCH_MS, end.signal);
+    }
+  };
+  void watch();
+  try {
+    await work({ ...ctx, signal: AbortSignal.any([ctx.signal, shortage.signal]) });
+  } catch (reason) {
+    throw shortage.signal.aborted ? new AppError('no_space', `${cause}: ${rule}. ${REMEDY}`) : reason;
+  } finally {
+    end.abort();
+  }
+}

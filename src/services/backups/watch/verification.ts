@@ -1,0 +1,251 @@
+/**
+ * The operation that proves a backup: it checks the repository, restores the last backup of a volume into a temporary volume, and
+ * compares each file there with the checksums that the backup has taken from the original.
+ *
+ * INVARIANTS
+ * - It neither reserves nor reads the volume, and writes nothing to the repository, except a lock to confirm damage.
+ * - No container can mount the temporary volume, and it is deleted however the operation ends.
+ * - It leaves the other volumes of the pool half of their space (verification-space.ts).
+ */
+import { z } from 'zod';
+import { poolPattern } from '../../../config/values.js';
+import type { Ctx } from '../../../context.js';
+import type { Store } from '../../../dataplane/pools/store.js';
+import { AppError } from '../../../errors.js';
+import { parseJson } from '../../../lib/json.js';
+import { formatSize } from '../../../lib/size.js';
+import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import type { Operations } from '../../../operations/operations.js';
+import type { Filling, Fillings } from '../../snapshots/filling/fillings.js';
+import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
+import { backupPlanOf, lineageOf } from '../../../volumes/records/backup-plan.js';
+import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
+import { type Backup, backupShape, VOLUME_FILE, volumeDescriptionShape } from '../format.js';
+import { throwUnlessIntact } from '../repositories/integrity.js';
+import type { Repositories } from '../repositories/repositories.js';
+import type { Repository, Restic } from '../restic/restic.js';
+import type { Reports } from './reports.js';
+import { withinHalfOfPool } from './verification-space.js';
+
+/** What verifications work with. */
+export interface VerificationDeps {
+  /** This host. */
+  readonly node: string;
+  readonly records: VolumeRecords;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'get'>;
+  readonly store: Pick<Store, 'diskOf' | 'allocatedBytes'>;
+  readonly fillings: Fillings;
+  readonly repositories: Pick<Repositories, 'get'>;
+  readonly restic: Pick<Restic, 'check' | 'list' | 'readFile' | 'restore'>;
+  readonly reports: Pick<Reports, 'verified' | 'verificationFailed'>;
+}
+
+/** Asks for a verification. */
+export interface VerificationRequest {
+  /** The name of the volume. */
+  readonly volume: string;
+  /** The name or ID of the host for the temporary volume. By default the one that stores the volume. */
+  readonly node?: string | undefined;
+  /** Its pool. By default that of the volume. */
+  readonly pool?: string | undefined;
+  /** Also reads the data of all other backups in the repository. */
+  readonly readsAll: boolean;
+}
+
+/** The name of the kind of operation. */
+export const VERIFICATION = 'verification';
+
+/** The checkpoint of a verification whose failure was reported. */
+const REPORTED = 'reported';
+const MAX_DESCRIPTION_BYTES = 2 ** 20;
+/** The options that decide whether the files fit into the volume. The others would take space, or start schedules. */
+const KEPT_OPTIONS = ['size', 'fs', 'mkfs', 'mount'];
+const TEMPORARY_OPTIONS = { provision: 'thin', backup: 'none', snapshots: 'none' };
+/** The choice of the host does not know the size of the backup yet. */
+const NOMINAL_OPTIONS = { size: '16M', fs: 'ext4', provision: 'thin' };
+/** What a file takes beyond its size, roughly. */
+const BLOCK_BYTES = 4096;
+
+const parametersShape = z.object({
+  volume: z.object({ name: z.string(), id: z.string() }),
+  repository: z.string(),
+  pool: z.string().regex(poolPattern),
+  readsAll: z.boolean(),
+});
+type Parameters = z.infer<typeof parametersShape>;
+type Verification = RunningOperation<Parameters>;
+
+/** Begins and runs verifications. */
+export class Verifications {
+  readonly #deps: VerificationDeps;
+
+  /** The checkpoint of one that has succeeded is the backup that it has verified. */
+  readonly kind: OperationKind<Parameters> = {
+    name: VERIFICATION,
+    isForAnyHost: true,
+    endsWithItsHost: true,
+    parameters: parametersShape,
+    steps: [
+      { name: 'checking the repository', run: (ctx, one) => this.#check(ctx, one) },
+      { name: 'restoring and comparing', run: (ctx, one) => this.#restoreDespitePrune(ctx, one) },
+      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, one) => this.#finish(ctx, one) },
+    ],
+    undo: (ctx, one) => this.#undo(ctx, one),
+  };
+
+  constructor(deps: VerificationDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Begins a verification, from any host. If the same one is running, returns that.
+   * @throws `not_found` if the volume or its repository does not exist; what `Fillings.chooseHost` throws
+   */
+  async begin(ctx: Ctx, request: VerificationRequest): Promise<OperationRecord> {
+    const { operations, records, repositories } = this.#deps;
+    const { volume: name, readsAll } = request;
+    const volume = await records.fetchRecord(ctx, name);
+    if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
+    const isSame = ({ kind, state, ending, subject, parameters }: OperationRecord) =>
+      kind === VERIFICATION &&
+      state === 'running' &&
+      ending === null &&
+      subject === name &&
+      parametersShape.parse(parameters).readsAll === readsAll;
+    const running = (await operations.list(ctx)).find(isSame);
+    if (running) return running;
+    const planned = backupPlanOf(volume, records.backupDefault()).repository;
+    const repository = await repositories.get(ctx, volume.backups?.last?.repository ?? planned);
+    const pool = request.pool ?? activeReplica(volume).pool;
+    const node = await this.#chooseHost(ctx, volume, request.node, pool);
+    const parameters = { volume: { name, id: volume.id }, repository: repository.name, pool, readsAll };
+    return operations.begin(ctx, this.kind, { subject: name, volumes: [], node, parameters });
+  }
+
+  /** Rejects a pool that does not exist and a host that is unavailable or drained, before anything counts as a failure. */
+  #chooseHost(ctx: Ctx, volume: VolumeRecord, wanted: string | undefined, pool: string): Promise<string> {
+    const node = wanted ?? storingNode(volume) ?? this.#deps.node;
+    const options = { ...NOMINAL_OPTIONS, node, pool };
+    return this.#deps.fillings.chooseHost(ctx, `verify-${volume.id}`, options);
+  }
+
+  async #check(ctx: Ctx, { parameters }: Verification): Promise<void> {
+    const { repositories, restic } = this.#deps;
+    const repository = await repositories.get(ctx, parameters.repository);
+    await restic
+      .check(ctx, repository, { readsData: parameters.readsAll, locks: false })
+      .catch((reason: unknown) => this.#throwUnlessIntact(ctx, reason, parameters));
+  }
+
+  async #restoreDespitePrune(ctx: Ctx, verification: Verification): Promise<void> {
+    try {
+      await this.#restore(ctx, verification);
+    } catch (reason) {
+      await this.#throwUnlessIntact(ctx, reason, { ...verification.parameters, readsAll: false });
+      await this.#restore(ctx, verification);
+    }
+  }
+
+  async #throwUnlessIntact(ctx: Ctx, failure: unknown, { repository, readsAll }: Parameters): Promise<void> {
+    const { repositories, restic } = this.#deps;
+    await throwUnlessIntact(ctx, restic, await repositories.get(ctx, repository), failure, {
+      readsData: readsAll,
+    });
+  }
+
+  async #restore(ctx: Ctx, verification: Verification): Promise<void> {
+    const { fillings, node, records, repositories, restic, store } = this.#deps;
+    const { pool, volume: key } = verification.parameters;
+    const filling = fillingOf(verification);
+    // What an earlier attempt has restored may be of another backup, and would not be read from the repository again.
+    await fillings.abandon(ctx, filling);
+    const volume = await records.fetchRecord(ctx, key.name);
+    if (volume?.id !== key.id) throw new AppError('not_found', `volume ${key.name} was removed meanwhile`);
+    const repository = await repositories.get(ctx, verification.parameters.repository);
+    const backup = lastBackupOf(volume, repository, await restic.list(ctx, repository));
+    const options = { ...(await this.#readOptions(ctx, repository, backup)), ...TEMPORARY_OPTIONS, pool };
+    const need = { pool, host: records.nodeName(node), bytes: await this.#estimateBytes(volume, backup) };
+    await withinHalfOfPool(ctx, store, need, async (guarded) => {
+      await fillings.create(guarded, filling, { options });
+      await fillings.write(guarded, filling, (dataDirectory) =>
+        restic.restore(guarded, repository, {
+          id: backup.id,
+          dataDirectory,
+          verifies: true,
+          onProgress: (doneBytes, totalBytes) => {
+            verification.reportProgress(doneBytes, totalBytes);
+          },
+        }),
+      );
+    });
+    await verification.saveCheckpoint(ctx, backup);
+  }
+
+  /** Takes them from the backup, as a restore does. */
+  async #readOptions(ctx: Ctx, repository: Repository, { id }: Backup): Promise<Record<string, string>> {
+    const request = { id, path: VOLUME_FILE, maxBytes: MAX_DESCRIPTION_BYTES };
+    const text = await this.#deps.restic.readFile(ctx, repository, request);
+    const { data } = volumeDescriptionShape.safeParse(parseJson(text));
+    if (data === undefined)
+      throw new AppError(
+        'internal',
+        `backup ${id.slice(0, 8)} has no valid ${VOLUME_FILE}: make a new backup`,
+      );
+    return Object.fromEntries(Object.entries(data.options).filter(([name]) => KEPT_OPTIONS.includes(name)));
+  }
+
+  /** The size of a backup includes the holes of its files, so the volume itself may say more exactly what they take. */
+  async #estimateBytes(volume: VolumeRecord, { sizeBytes, fileCount }: Backup): Promise<number> {
+    const { node, store } = this.#deps;
+    const replica = replicaOf(volume);
+    const allocatedBytes = isReachableFrom(volume, node) ? await store.allocatedBytes(replica) : null;
+    return Math.min(sizeBytes + fileCount * BLOCK_BYTES, allocatedBytes ?? replica.sizeBytes);
+  }
+
+  async #finish(ctx: Ctx, verification: Verification): Promise<void> {
+    const { fillings, reports } = this.#deps;
+    const { repository, volume } = verification.parameters;
+    const { id, time, sizeBytes } = backupShape.parse(verification.checkpoint());
+    await fillings.abandon(ctx, fillingOf(verification));
+    await reports.verified(ctx, { volume, backup: { id, repository, at: time } });
+    const what = `backup ${id.slice(0, 8)} of ${time} (${formatSize(sizeBytes)})`;
+    await verification.remark(
+      ctx,
+      `${what} was restored from repository ${repository}, and matches its checksums`,
+    );
+  }
+
+  async #undo(ctx: Ctx, verification: Verification): Promise<void> {
+    const { fillings, operations, reports } = this.#deps;
+    const { ending, error } = await operations.get(ctx, verification.id);
+    // The runner retries the clean-up, which must not send the notifications again each time.
+    if (ending === 'failed' && verification.checkpoint() !== REPORTED) {
+      await reports.verificationFailed(ctx, verification.parameters.volume, error);
+      await verification.saveCheckpoint(ctx, REPORTED);
+    }
+    await fillings.abandon(ctx, fillingOf(verification));
+  }
+}
+
+function fillingOf({ id }: Verification): Filling {
+  return { operation: id, kind: VERIFICATION, volume: `verify-${id}` };
+}
+
+/**
+ * Returns the backup that users see as the last one. If that is gone, an older one must not pass for it.
+ * @throws `not_found`
+ */
+function lastBackupOf(volume: VolumeRecord, repository: Repository, all: readonly Backup[]): Backup {
+  const { last } = volume.backups ?? {};
+  const own = all.filter(({ type, lineage }) => type === 'volume' && lineage === lineageOf(volume));
+  const isNewer = ({ time }: Backup) => last === undefined || Date.parse(time) > Date.parse(last.at);
+  const found = all.find(({ id }) => id === last?.id) ?? own.findLast(isNewer);
+  if (found) return found;
+  const missing =
+    last === undefined
+      ? `has no backup of volume ${volume.name}`
+      : `has lost the last backup of volume ${volume.name}, ${last.id.slice(0, 8)} of ${last.at}`;
+  const remedy = `run "docker openebs backup create ${volume.name}"`;
+  throw new AppError('not_found', `repository ${repository.name} ${missing}: ${remedy}`);
+}

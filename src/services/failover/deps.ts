@@ -1,0 +1,16 @@
+/** What the code for failover needs from the rest of the plugin. */
+import type { DiskWatch } from '../../dataplane/disk-watch.js';
+import type { SendingDeps } from '../projects/sending/deps.js';
+import type { Liveness } from '../../volumes/records/liveness.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import type { ReceivedParcels } from './parcels.js';
+import type { FailoverRecords } from './records.js';
+
+/** The parts that the protection and the takeover share. */
+export interface FailoverDeps extends SendingDeps {
+  readonly records: VolumeRecords;
+  readonly disks: Pick<DiskWatch, 'failingMs' | 'problem' | 'require'>;
+  readonly liveness: Liveness;
+  readonly failovers: FailoverRecords;
+  readonly parcels: ReceivedParcels;
+}

@@ -1,0 +1,22 @@
+/** Finds the containers of a Compose project, or the single container, that the name of a record means. */
+import type { Ctx } from '../../context.js';
+import { composeProjectOf } from '../../lib/container-labels.js';
+import { asText, type JsonObject } from '../../lib/json.js';
+import type { ProjectDeps } from '../projects/deps.js';
+import { inspectMembers } from '../projects/observation.js';
+import { containerNameOf } from './records.js';
+
+/** Inspects them on this host, the oldest first. `saveContainer` and `inDependencyOrder` prepare them for `stopContainers`. */
+export async function membersOf(
+  ctx: Ctx,
+  deps: Pick<ProjectDeps, 'engine' | 'records'>,
+  name: string,
+): Promise<JsonObject[]> {
+  const container = containerNameOf(name);
+  if (container === null) return inspectMembers(ctx, deps, name);
+  const found = await deps.engine.inspect(ctx, 'containers', container);
+  // The engine also finds a container by its ID.
+  if (found === null || asText(found['Name']) !== `/${container}`) return [];
+  const project = await composeProjectOf(found, (id) => deps.engine.inspect(ctx, 'images', id));
+  return project === '' ? [found] : [];
+}

@@ -1,0 +1,102 @@
+/** Keeps what other hosts have sent to this standby, in files that only root can read. */
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import { AppError } from '../../errors.js';
+import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { parseJson } from '../../lib/json.js';
+import { parcelShape } from '../projects/sending/parcel.js';
+import { failoverName, parcelVersion } from '../../cluster/state/failover-record.js';
+import { titleOf } from './records.js';
+
+/** Checks a `StandbyParcel`. */
+export const standbyParcelShape = z.object({
+  name: failoverName,
+  version: parcelVersion,
+  /** With the IDs that its images have on the standby. Its `project` is `name`. */
+  parcel: parcelShape,
+  /** The tags that keep these images on the standby. */
+  tags: z.array(z.string()),
+  /** Tar archives of small files and directories, and of the parents that the standby lacks. Parents come first. */
+  files: z.array(z.object({ path: z.string().startsWith('/'), base64: z.string() })),
+  /** The paths that a takeover has begun to write, until they are synced. It writes them again after a crash. */
+  placed: z.array(z.string()).optional(),
+});
+/** All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log. */
+export type StandbyParcel = z.infer<typeof standbyParcelShape>;
+
+const digestsShape = z.record(z.string(), z.string());
+
+/** Names one parcel. */
+export type ParcelKey = Pick<StandbyParcel, 'name' | 'version'>;
+
+/** Reads and writes the parcels. The caller saves one at a time. */
+export class ReceivedParcels {
+  readonly #directory: string;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  async list(): Promise<ParcelKey[]> {
+    const files = (await unlessMissing(readdir(this.#directory))) ?? [];
+    return files.flatMap((file) => {
+      const [, name, version] = /^(.+)@([0-9a-f]+)\.json$/.exec(file) ?? [];
+      return name === undefined || version === undefined ? [] : { name, version };
+    });
+  }
+
+  /** Returns null if the parcel is missing or damaged. */
+  async find(key: ParcelKey): Promise<StandbyParcel | null> {
+    const text = await unlessMissing(readFile(this.#fileOf(key), 'utf8'));
+    // The error of a parser could quote a password.
+    return standbyParcelShape.safeParse(parseJson(text ?? '')).data ?? null;
+  }
+
+  /** @throws `not_found` if the parcel is missing or damaged */
+  async get(key: ParcelKey): Promise<StandbyParcel> {
+    const found = await this.find(key);
+    if (found) return found;
+    throw new AppError(
+      'not_found',
+      `the configuration of ${titleOf(key.name)} in /var/lib/openebs/standby is missing or damaged: create its containers by hand`,
+    );
+  }
+
+  /** Resolves when the parcel is on the disk. */
+  async save(parcel: StandbyParcel): Promise<void> {
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await writeFileAtomic(this.#fileOf(parcel), JSON.stringify(parcel));
+  }
+
+  delete(key: ParcelKey): Promise<void> {
+    return rm(this.#fileOf(key), { force: true });
+  }
+
+  /** Returns path -> digest of the files that a project had when it last ran on this host. */
+  async formerFiles(name: string): Promise<Readonly<Record<string, string>>> {
+    const text = await unlessMissing(readFile(this.#digestsOf(name), 'utf8'));
+    return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
+  }
+
+  /** Notes the files of a project of this host, so that it may bring newer ones when it returns. */
+  async noteFiles(name: string, digests: Readonly<Record<string, string>>): Promise<void> {
+    if (isDeepStrictEqual(digests, await this.formerFiles(name))) return;
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await writeFileAtomic(this.#digestsOf(name), JSON.stringify(digests));
+  }
+
+  /** Removes what a crash has left. Call it before the first `save`. */
+  removeUnfinished(): Promise<void> {
+    return removeUnfinished(this.#directory);
+  }
+
+  #digestsOf(name: string): string {
+    return path.join(this.#directory, `${name}.files.json`);
+  }
+
+  #fileOf({ name, version }: ParcelKey): string {
+    return path.join(this.#directory, `${name}@${version}.json`);
+  }
+}

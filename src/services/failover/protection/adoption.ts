@@ -1,0 +1,36 @@
+/** Follows a user who has started the project of an unavailable host by hand on this one. */
+import type { Ctx } from '../../../context.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { FailoverDeps } from '../deps.js';
+import { evictionFrom } from '../takeover/evictions.js';
+import { begun, type Presence } from './record-changes.js';
+
+/** Takes the record, and evicts the old host. Otherwise that host or its standby would start older containers on the newer data. */
+export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presence: Presence): Promise<void> {
+  const { failovers, node, records } = deps;
+  const known = failovers.get(presence.name);
+  if (known === null || !isReplaced(deps, known, presence)) return;
+  const adopt = (now: FailoverRecord | null) =>
+    now?.node === known.node && isReplaced(deps, now, presence) ? begun(presence, node, now.number) : now;
+  const absent = [keys.alive(known.node), keys.projectEviction(node, known.name)];
+  await failovers.change(ctx, known.name, adopt, {
+    if: absent.map((key) => ({ key, absent: true })),
+    then: [evictionFrom(known, records.nodeName(node))],
+  });
+}
+
+/** A name proves nothing. It is the same project only if it has got a volume of that one. */
+function isReplaced(
+  { liveness, node, records }: FailoverDeps,
+  record: FailoverRecord,
+  here: Presence,
+): boolean {
+  if (record.node === node || !isUnavailable(liveness, record.node)) return false;
+  if (record.running.length === 0 || here.running.length === 0) return false;
+  return record.volumes
+    .filter((name) => here.volumes.includes(name))
+    .flatMap((name) => records.readableVolume(name) ?? [])
+    .some(({ id }) => records.attachment(id)?.node === node);
+}

@@ -1,0 +1,171 @@
+/** Chooses the standby of a project, and supplies it. */
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { anywhere } from '../../../lib/placement.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { type Delivered, deliver } from './delivery.js';
+import type { ProtectionDeps } from './deps.js';
+import type { Assessment } from './needs.js';
+import type { Cover } from './record-changes.js';
+import { checkRoute } from './routes.js';
+
+/** A project that needs a standby. */
+export interface Search {
+  readonly record: FailoverRecord;
+  readonly assessment: Assessment;
+  readonly last: Delivered | null;
+  /** Returns the memory of the other projects of this host that have that standby. */
+  readonly promisedBytes: (node: string) => number;
+  /** Node -> the last copy that its engine has refused. The search adds to it. */
+  readonly failedCopies: Map<string, FailedCopy>;
+}
+
+/** A copy that would fail again, for example on a full disk, after it has sent gigabytes. */
+export interface FailedCopy {
+  readonly reason: string;
+  readonly untilMs: number;
+}
+
+/** The standby, or the reasons for none. */
+export interface Choice {
+  readonly cover: Cover;
+  readonly delivered: Delivered | null;
+}
+
+/** Why a host has not become the standby. */
+interface Refusal {
+  readonly reasons: readonly string[];
+  /** True if it did not answer or a copy failed, so that it may still be able to start the parcel that it has. */
+  readonly isInDoubt: boolean;
+}
+
+/** A host that the scheduler has judged. */
+interface Candidate {
+  readonly host: string;
+  readonly isPossible: boolean;
+  readonly reason: string;
+}
+
+const HOST_POLL_MS = 1000;
+const FAILED_COPY_MS = 300_000;
+const MOST_PROBLEMS = 20;
+
+/** Tries one host after the other, and sends the parcel only to the one that it chooses. */
+export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Search): Promise<Choice> {
+  const { record, assessment, last } = search;
+  const none = (problems: readonly string[], kept: Pick<Cover, 'standby' | 'version'> | null = null) => ({
+    cover: {
+      standby: kept?.standby ?? null,
+      version: kept?.version ?? null,
+      problems: problems.slice(0, MOST_PROBLEMS),
+    },
+    delivered: last,
+  });
+  if (assessment.problems.length > 0) return none(assessment.problems);
+  const problems: string[] = [];
+  let keepsStandby = false;
+  for (const candidate of await rankCandidates(ctx, deps, search)) {
+    const result = await tryHost(ctx, deps, search, candidate);
+    if ('version' in result) {
+      const cover = { standby: candidate.host, version: result.version, problems: quorumProblems(deps) };
+      return { cover, delivered: result };
+    }
+    problems.push(...result.reasons);
+    // If it returns after this host is lost, it is better than none.
+    keepsStandby ||= result.isInDoubt && candidate.host === record.standby && record.version !== null;
+  }
+  if (problems.length === 0)
+    problems.push('the cluster has no other host: add one with "docker openebs cluster join"');
+  return none(problems, keepsStandby ? record : null);
+}
+
+/** A host that stores a volume of the project comes last, because the project could not fail over again from there. */
+async function rankCandidates(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  { record, assessment }: Search,
+): Promise<Candidate[]> {
+  const { constraints, storingNodes } = assessment;
+  const workload = { ...anywhere, constraints, name: record.name, needs: {} };
+  const { records, scheduling } = deps;
+  // An external scheduler can be unavailable, so only a project with constraints depends on it.
+  const ranked =
+    constraints.length > 0
+      ? await scheduling.rankForContainer(ctx, workload, new Map())
+      : records.nodes().map((host) => ({ host, isPossible: !records.isDrained(host), reason: 'is drained' }));
+  const others = deps.failovers.all().filter(({ name }) => name !== record.name);
+  const keysOf = ({ host }: Candidate) => [
+    Number(storingNodes.includes(host)),
+    Number(host !== record.standby),
+    others.filter(({ standby }) => standby === host).length,
+  ];
+  const compare = (one: Candidate, other: Candidate) =>
+    keysOf(one)
+      .map((key, index) => key - (keysOf(other)[index] ?? 0))
+      .find((difference) => difference !== 0) ?? one.host.localeCompare(other.host);
+  return ranked.filter(({ host }) => host !== deps.node).toSorted(compare);
+}
+
+async function tryHost(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  search: Search,
+  candidate: Candidate,
+): Promise<Delivered | Refusal> {
+  const { host: node } = candidate;
+  const host = `host ${deps.records.nodeName(node)}`;
+  const unavailable = { reasons: [`${host} is unavailable`], isInDoubt: true };
+  if (isUnavailable(deps.liveness, node)) return unavailable;
+  if (!candidate.isPossible)
+    return { reasons: [`${host} is ruled out (${candidate.reason})`], isInDoubt: false };
+  const failed = search.failedCopies.get(node);
+  if (failed && failed.untilMs > performance.now()) return { reasons: [failed.reason], isInDoubt: true };
+  // A connection to a host without power fails only after minutes.
+  const lost = new AbortController();
+  const timer = setInterval(() => {
+    if (isUnavailable(deps.liveness, node)) lost.abort();
+  }, HOST_POLL_MS).unref();
+  const limited = { ...ctx, signal: AbortSignal.any([ctx.signal, lost.signal]) };
+  try {
+    return await checkAndDeliver(limited, deps, search, node);
+  } catch (reason) {
+    ctx.signal.throwIfAborted();
+    return lost.signal.aborted ? unavailable : { reasons: [AppError.from(reason).message], isInDoubt: true };
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+async function checkAndDeliver(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  search: Search,
+  node: string,
+): Promise<Delivered | Refusal> {
+  const { assessment, failedCopies, last } = search;
+  const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
+  const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
+  const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
+  if (reasons.length > 0) return { reasons, isInDoubt: verdict.isInDoubt };
+  return deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
+    if (hasCode(reason, 'conflict'))
+      failedCopies.set(node, {
+        reason: AppError.from(reason).message,
+        untilMs: performance.now() + FAILED_COPY_MS,
+      });
+    throw reason;
+  });
+}
+
+/** A failover needs a transaction, and so a majority of etcd without this host. */
+function quorumProblems({ etcdHosts, liveness, node, records }: ProtectionDeps): string[] {
+  const hosts = etcdHosts();
+  const down = hosts.filter((one) => one !== node && isUnavailable(liveness, one));
+  if (!hosts.includes(node) || hosts.length - down.length - 1 > hosts.length / 2) return [];
+  const remedy =
+    hosts.length < 3
+      ? 'the cluster needs three hosts that run a member of etcd'
+      : `bring host ${down.map((one) => records.nodeName(one)).join(' or ')} back`;
+  return [`etcd would stop together with host ${records.nodeName(node)}: ${remedy}`];
+}

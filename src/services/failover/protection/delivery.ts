@@ -1,0 +1,102 @@
+/** Gives a standby the images and the parcel of a project, unless it has them. */
+import { createHash, randomBytes } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { readTar } from '../../../lib/tar.js';
+import type { SavedImage } from '../../projects/manifest.js';
+import { type ImageIds, sendImages } from '../../projects/sending/images.js';
+import type { Parcel } from '../../projects/sending/parcel.js';
+import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
+import type { StandbyParcel } from '../parcels.js';
+import type { ProtectionDeps } from './deps.js';
+import { type Assessment, standbyTagOf } from './needs.js';
+import { parcelRoute, type Verdict } from './routes.js';
+
+/** A parcel that a standby has confirmed. */
+export interface Delivered {
+  readonly version: string;
+  /** Of its content. It stays in memory, because it would help to guess passwords. */
+  readonly digest: string;
+}
+
+/** A host that has agreed to be the standby. */
+export interface Recipient {
+  readonly node: string;
+  readonly verdict: Verdict;
+  /** What this process has sent last for the project, to any host. */
+  readonly last: Delivered | null;
+}
+
+/**
+ * Resolves when the standby has all that it needs. It also replaces images that somebody has pruned there.
+ * @throws `unavailable` if that host is; `conflict` if its engine refuses an image
+ */
+export async function deliver(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  assessment: Assessment,
+  { node, verdict, last }: Recipient,
+): Promise<Delivered> {
+  const { name, containers } = assessment.observed;
+  const images = containers.map(({ image }) => image);
+  const reportProgress = () => undefined;
+  const ids = await sendImages(ctx, deps, {
+    project: name,
+    node,
+    images,
+    tagOf: standbyTagOf,
+    reportProgress,
+  });
+  const parcel = parcelOf(assessment, ids);
+  const files = [...assessment.archives].map(([path, archive]) => ({
+    path,
+    base64: archive.toString('base64'),
+  }));
+  const content = JSON.stringify([parcel, files, verdict.missingDirectories]);
+  const digest = createHash('sha256').update(content).digest('hex');
+  if (last?.digest === digest && verdict.versions.includes(last.version)) return last;
+  for (const image of images)
+    await deps.hosts.engineOf(node).tag(ctx, idThere(image, ids), standbyTagOf(image));
+  for (const path of verdict.missingDirectories.filter((one) =>
+    files.some((file) => file.path.startsWith(`${one}/`)),
+  ))
+    files.push({ path, base64: (await deps.hosts.packEmpty(ctx, path)).toString('base64') });
+  const sent: StandbyParcel = {
+    name,
+    version: randomBytes(8).toString('hex'),
+    parcel,
+    tags: images.map(standbyTagOf),
+    files: files.toSorted((one, other) => one.path.length - other.path.length),
+  };
+  const body = Readable.from([Buffer.from(JSON.stringify(sent))]);
+  await text(await deps.link.stream(ctx, node, parcelRoute, { input: null, body }));
+  await failPoint('after standby has received a parcel');
+  return { version: sent.version, digest };
+}
+
+function idThere({ id, reference }: SavedImage, ids: ImageIds): string {
+  const there = ids[id];
+  if (there === undefined)
+    throw new AppError('conflict', `the image ${reference} was removed during its copy`);
+  return there;
+}
+
+function parcelOf({ observed, compose }: Assessment, ids: ImageIds): Parcel {
+  const containers = observed.containers.map((container) => {
+    const { id, reference } = container.image;
+    const there = idThere(container.image, ids);
+    const isById = id.startsWith(reference) || id.startsWith(`sha256:${reference}`);
+    const image = { id: there, reference: isById ? there : reference };
+    // The record says what runs, so a stop or a start needs no new parcel.
+    return { ...container, image, wasRunning: false, copiedFiles: compose.copied.get(container.id) ?? [] };
+  });
+  const deployment = { source: compose.source, files: [], services: null, volumes: [], images: [] };
+  const { name: project, networks, volumes } = observed;
+  const texts = compose.source.files
+    .map((path) => compose.archives.get(path))
+    .map((archive) => archive && readTar(archive)[0]?.content);
+  return withoutAutomaticSubnets({ project, containers, networks, volumes, deployment }, texts);
+}

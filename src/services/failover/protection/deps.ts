@@ -1,0 +1,22 @@
+/** What the protection of projects needs from the rest of the plugin. */
+import type { Ctx } from '../../../context.js';
+import type { StandbyEngine } from '../../../docker/standby-engine.js';
+import type { Link } from '../../../cluster/link/link.js';
+import type { Scheduling } from '../../../volumes/scheduling.js';
+import type { FailoverDeps } from '../deps.js';
+
+/** The parts that all files of this folder use. */
+export interface ProtectionDeps extends FailoverDeps {
+  readonly link: Link;
+  readonly standbyEngine: StandbyEngine;
+  readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
+  /** False while this host may have containers of the project that it has lost, or has not started since its boot. */
+  readonly isSettled: (name: string) => boolean;
+  /** Rejects with the remedy unless this host has the Ceph client, or gets it now. */
+  readonly prepareCephClient: (ctx: Ctx) => Promise<void>;
+  /** Resolves with true if the Ceph of a pool answers this host. */
+  readonly reachesPool: (ctx: Ctx, pool: string) => Promise<boolean>;
+  /** Returns the hosts that run a member of the plugin's own etcd. */
+  readonly etcdHosts: () => readonly string[];
+  readonly freeMemoryBytes: () => number;
+}

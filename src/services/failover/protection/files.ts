@@ -1,0 +1,167 @@
+/** Collects the files of this host that go to the standby: small ones that a project mounts read-only, and those of Compose. */
+import { posix } from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import { asList, asObject, asText } from '../../../lib/json.js';
+import { readTar } from '../../../lib/tar.js';
+import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
+import type { Deployment, SavedContainer } from '../../projects/manifest.js';
+import { observeContainers } from '../../projects/observation.js';
+import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import { digestOf, namesIn } from '../archives.js';
+import type { FailoverDeps } from '../deps.js';
+import type { Observed } from './observation.js';
+import type { PathNeed } from './routes.js';
+
+/** Path -> its tar archive. */
+export type Archives = ReadonlyMap<string, Buffer>;
+
+/** What a project mounts of its host. */
+export interface MountedFiles {
+  readonly archives: Archives;
+  readonly needs: readonly PathNeed[];
+  /** What keeps it from running on any other host. */
+  readonly problems: readonly string[];
+}
+
+/** What Compose has used to create the containers. */
+export interface ComposeFiles {
+  readonly source: Deployment['source'];
+  readonly archives: Archives;
+  /** Container ID -> the secrets and configs that Compose has copied into it. */
+  readonly copied: ReadonlyMap<string, SavedContainer['copiedFiles']>;
+}
+
+/** Each host has its own version of these, and nobody must make them equal. */
+const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
+/** Disks, and local volumes. Another host can have the same path, with the data of something else. */
+const HOST_DATA =
+  /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
+/** A host that can serve `--gpus` has it. */
+const NVIDIA_DEVICE = '/dev/nvidiactl';
+/** Where Compose puts secrets, unless they have a target. */
+const SECRETS = '/run/secrets';
+/** Limits what a chain of `include` adds. */
+const MOST_COMPOSE_FILES = 50;
+
+/** Reads what the containers mount. */
+export async function readMountedFiles(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  { containers }: Observed,
+): Promise<MountedFiles> {
+  const specs = containers.map(({ spec }) => spec);
+  const written = specs.flatMap(writablePathsOf);
+  const archives = new Map<string, Buffer>();
+  const needs: PathNeed[] = [];
+  const problems: string[] = [];
+  for (const mounted of new Set(specs.flatMap(pathsOf))) {
+    const path = mounted === GRAPHICS_CARD ? NVIDIA_DEVICE : mounted;
+    const kind = await deps.hosts.kindOf(ctx, deps.node, path);
+    const problem = problemOfPath(path, kind, written.includes(path));
+    if (problem !== null) problems.push(problem);
+    else if (!isOfEachHost(path)) {
+      const archive = await deps.hosts.pack(ctx, path);
+      const need = needOf(path, kind, archive);
+      if (archive) archives.set(path, archive);
+      needs.push(need);
+      if (isSpecialFile(need))
+        problems.push(
+          `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`,
+        );
+    } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false, names: [] });
+  }
+  return { archives, needs, problems };
+}
+
+/** @param archive null if the path is too large */
+function needOf(path: string, kind: PathKind, archive: Buffer | null): PathNeed {
+  if (archive === null) return { path, kind, digest: null, isLarge: true, names: [] };
+  return { path, kind, digest: digestOf(archive), isLarge: false, names: namesIn(archive) };
+}
+
+function isSpecialFile({ kind, isLarge, names }: PathNeed): boolean {
+  return kind === 'file' && !isLarge && names.length === 0;
+}
+
+function isOfEachHost(path: string): boolean {
+  return OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path);
+}
+
+function problemOfPath(path: string, kind: PathKind, isWritable: boolean): string | null {
+  if (HOST_DATA.test(path))
+    return `it uses ${path}, which has other data on another host: put its data into an openebs volume`;
+  if (isOfEachHost(path)) return null;
+  if (isWritable)
+    return `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`;
+  return kind === 'missing' ? `it mounts ${path}, which no longer exists: put it back` : null;
+}
+
+/** Reads the files that the labels of the containers name, and those that these name. A single container has none. */
+export async function readComposeFiles(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  observed: Observed,
+): Promise<ComposeFiles> {
+  const { source } = await observeContainers(ctx, deps, observed.name);
+  const archives = new Map<string, Buffer>();
+  const read = async (path: string) => {
+    if (archives.size >= MOST_COMPOSE_FILES || OF_EACH_HOST.test(path)) return '';
+    const isFile = (await deps.hosts.kindOf(ctx, deps.node, path)) === 'file';
+    const archive = isFile ? await deps.hosts.pack(ctx, path) : null;
+    if (archive) archives.set(path, archive);
+    return (archive && readTar(archive)[0]?.content) ?? '';
+  };
+  const composeFiles = new Set(source.files);
+  const otherFiles = new Set(source.envFiles);
+  const texts: string[] = [];
+  for (const file of composeFiles) {
+    const text = await read(file);
+    const directory = source.files.includes(file) ? source.directory : posix.dirname(file);
+    const references = referencesOf(text, directory);
+    for (const path of references.composeFiles) composeFiles.add(path);
+    for (const path of [posix.resolve(directory, '.env'), ...references.otherFiles]) otherFiles.add(path);
+    texts.push(text);
+  }
+  for (const file of otherFiles) await read(file);
+  return { source, archives, copied: await readCopiedFiles(ctx, deps, observed, texts) };
+}
+
+async function readCopiedFiles(
+  ctx: Ctx,
+  { engine }: FailoverDeps,
+  { containers }: Observed,
+  texts: readonly string[],
+): Promise<ComposeFiles['copied']> {
+  const copied = new Map<string, SavedContainer['copiedFiles']>();
+  for (const container of containers) {
+    const { id, service } = container;
+    const files: SavedContainer['copiedFiles'] = [];
+    // Compose may have run on another machine, or its files were deleted since.
+    const secrets =
+      service !== '' && (texts.length === 0 || texts.includes(''))
+        ? await unmountedSecretsOf(ctx, engine, container)
+        : [];
+    for (const path of new Set([...copiedPathsOf(texts, service), ...secrets])) {
+      const archive = await engine.readFile(ctx, id, path);
+      if (archive) files.push({ path, base64: archive.toString('base64') });
+    }
+    copied.set(id, files);
+  }
+  return copied;
+}
+
+async function unmountedSecretsOf(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  { id }: SavedContainer,
+): Promise<string[]> {
+  const { Mounts } = (await engine.inspect(ctx, 'containers', id)) ?? {};
+  const mounted = asList(Mounts).map((one) => asText(asObject(one)['Destination']));
+  const isMounted = (path: string) => mounted.some((one) => `${path}/`.startsWith(`${one}/`));
+  const archive = isMounted(SECRETS) ? null : await engine.readFile(ctx, id, SECRETS);
+  const paths = (archive ? namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));
+  return paths.filter((path) => !isMounted(path));
+}

@@ -1,0 +1,199 @@
+/** Finds out whether this host could run a project of another one. It changes nothing, and calls no other host. */
+import { BlockList, isIPv6 } from 'node:net';
+import { posix } from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { runsOn } from '../../../docker/images.js';
+import { AppError } from '../../../errors.js';
+import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { ambiguousNetworkText } from '../../projects/replacement.js';
+import { problemOfPort } from '../../projects/sending/ports.js';
+import { digestOf, isReplaceable } from '../archives.js';
+import { membersOf } from '../members.js';
+import { titleOf } from '../records.js';
+import type { ProtectionDeps } from './deps.js';
+import { originOf, subnetsOf } from './needs.js';
+import type { Needs, NetworkNeed, PathNeed } from './routes.js';
+
+const GIB = 2 ** 30;
+
+/**
+ * Returns why this host cannot be the standby. Each text follows "host NAME ".
+ * @throws `unavailable` if its disk fails, which may pass
+ */
+export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const { name } = needs;
+  const diskProblem = deps.disks.problem();
+  if (diskProblem !== null) throw new AppError('unavailable', diskProblem);
+  if (!deps.sharesEngine)
+    return ['has the setting CLUSTER_API off: run "sudo docker openebs set CLUSTER_API=on" there'];
+  if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
+  if ((await membersOf(ctx, deps, name)).length > 0)
+    return [`has a ${titleOf(name)} too: remove one of them`];
+  const obstacles = [
+    ...(await takenNames(ctx, deps, needs)),
+    ...(await lackingResources(ctx, deps, needs)),
+    ...(await lackingFeatures(ctx, deps, needs)),
+  ];
+  for (const network of needs.networks) obstacles.push(...(await networkObstacles(ctx, deps, name, network)));
+  for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, name, path)));
+  return obstacles;
+}
+
+async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes }: Needs): Promise<string[]> {
+  const obstacles: string[] = [];
+  for (const name of containers)
+    if (await deps.engine.inspect(ctx, 'containers', name))
+      obstacles.push(`has a container with the name ${name}: rename or remove it`);
+  // An inspection would make the engine remember an openebs volume without its labels.
+  for (const { Name, Options } of volumes.length === 0 ? [] : await deps.standbyEngine.localVolumes(ctx))
+    if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
+      obstacles.push(`has a local volume with the name ${asText(Name)}: remove that one`);
+  return obstacles;
+}
+
+async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const own = await deps.hosts.architectureOf(ctx, deps.node);
+  const obstacles = needs.images
+    .filter(({ architecture }) => !runsOn({ Architecture: architecture }, own))
+    .map(({ reference, architecture }) => `cannot run the image ${reference}, which is for ${architecture}`);
+  for (const port of needs.ports) {
+    const problem = await problemOfPort(port);
+    if (problem !== null) obstacles.push(`cannot publish its ports: ${problem}`);
+  }
+  if (needs.cephPools.length > 0)
+    await deps.prepareCephClient(ctx).catch((reason: unknown) => {
+      obstacles.push(`cannot use Ceph: ${AppError.from(reason).message}`);
+    });
+  if (needs.memoryBytes > deps.freeMemoryBytes()) {
+    const needed = (needs.memoryBytes / GIB).toFixed(1);
+    obstacles.push(`has less free memory than the ${needed} GiB that it would have to take over`);
+  }
+  return obstacles;
+}
+
+async function lackingFeatures(ctx: Ctx, { standbyEngine }: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const { NCPU, Plugins, Runtimes } = await standbyEngine.info(ctx);
+  const logDrivers = ['none', ...asList(asObject(Plugins)['Log']), ...(await standbyEngine.plugins(ctx))];
+  const hasDriver = (name: string) => logDrivers.includes(name) || logDrivers.includes(`${name}:latest`);
+  // The engine finds a runtime such as io.containerd.runsc.v1 by itself, and does not list it.
+  const hasRuntime = (name: string) => name in asObject(Runtimes) || name.includes('.');
+  return [
+    ...needs.runtimes
+      .filter((name) => !hasRuntime(name))
+      .map((name) => `lacks the runtime ${name}: install it there`),
+    ...needs.logDrivers
+      .filter((name) => !hasDriver(name))
+      .map((name) => `lacks the log driver ${name}: install it there`),
+    ...(needs.processors > Number(NCPU)
+      ? [
+          `has fewer processors than the limit of ${String(needs.processors)} of a container: lower that limit`,
+        ]
+      : []),
+  ];
+}
+
+async function networkObstacles(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  project: string,
+  need: NetworkNeed,
+): Promise<string[]> {
+  const { name, isOwn, driver, addresses } = need;
+  const here = await deps.engine.inspect(ctx, 'networks', name);
+  // The takeover removes the duplicates that no container uses.
+  if (here && (await deps.engine.networksNamed(ctx, name)).filter(({ isUsed }) => isUsed).length > 1)
+    return [ambiguousNetworkText(name)];
+  if (here && isOwn && labelsOf(here)[PROJECT_LABEL] !== project)
+    return [`has another network with the name ${name}: remove it`];
+  if (here) return addresses.flatMap((address) => addressObstacles(here, address));
+  // Other drivers depend on the interfaces of a host, or on a swarm.
+  if (driver === 'overlay' || (!isOwn && driver !== 'bridge'))
+    return [`lacks the ${driver} network ${name}: create it there`];
+  // Without fixed addresses, the network can have any subnet.
+  if (addresses.length === 0) return [];
+  const overlaps = (other: string) =>
+    need.subnets.some((own) => contains(own, other) || contains(other, own));
+  return (await deps.standbyEngine.networks(ctx))
+    .filter((other) => subnetsOf(other).some(overlaps))
+    .map(
+      ({ Name }) =>
+        `uses the fixed addresses of network ${name} for its network ${asText(Name)}: change one subnet`,
+    );
+}
+
+function addressObstacles(network: JsonObject, address: string): string[] {
+  const name = asText(network['Name']);
+  if (!subnetsOf(network).some((subnet) => contains(subnet, address)))
+    return [`has a network ${name} without the address ${address}: give it the same subnet`];
+  return Object.values(asObject(network['Containers']))
+    .map(asObject)
+    .filter(({ IPv4Address, IPv6Address }) =>
+      [IPv4Address, IPv6Address].some((one) => asText(one).startsWith(`${address}/`)),
+    )
+    .map(
+      ({ Name }) =>
+        `has given the address ${address} in network ${name} to ${asText(Name)}: change one of them`,
+    );
+}
+
+/** @param inner an address, or a subnet of which the first address counts */
+function contains(subnet: string, inner: string): boolean {
+  const [[first = '', bits], [address = '']] = [subnet.split('/'), inner.split('/')];
+  const familyOf = (one: string) => (isIPv6(one) ? 'ipv6' : 'ipv4');
+  if (bits === undefined) return false;
+  const list = new BlockList();
+  list.addSubnet(first, Number(bits), familyOf(first));
+  return list.check(address, familyOf(address));
+}
+
+/** What this host has at the path must be what the project expects, or an older version of that. */
+async function pathObstacles(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  name: string,
+  need: PathNeed,
+): Promise<string[]> {
+  const { hosts, node } = deps;
+  const { path, kind, digest, isLarge } = need;
+  const here = await hosts.kindOf(ctx, node, path);
+  if (here === 'missing' && digest !== null) return [];
+  if (here === 'missing')
+    return [isLarge ? `lacks ${path}, which has more than 1 MiB: copy it there` : `lacks ${path}`];
+  if (here === 'directory' && kind === 'file')
+    return [`has a directory in place of the file ${path}: remove it`];
+  if (digest === null && !isLarge) return [];
+  return (await isContentUsable(ctx, deps, name, need)) ? [] : [`has a different ${path}: make both equal`];
+}
+
+async function isContentUsable(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  name: string,
+  { path, digest, names }: PathNeed,
+): Promise<boolean> {
+  const archive = await deps.hosts.pack(ctx, path);
+  // Of a large one, the plugin only knows that it is large on both hosts.
+  if (archive === null || digest === null) return archive === null && digest === null;
+  if (digestOf(archive) === digest) return true;
+  const isInUse = (await deps.standbyEngine.mountedPaths(ctx)).some((one) =>
+    `${one}/`.startsWith(`${path}/`),
+  );
+  return !isInUse && isReplaceable(archive, (await deps.parcels.formerFiles(name))[path], names);
+}
+
+/** Returns the directories above these paths that this host lacks, parents first. */
+export async function missingParents(
+  ctx: Ctx,
+  { hosts, node }: ProtectionDeps,
+  paths: readonly string[],
+): Promise<string[]> {
+  const parents = new Set(paths.map((path) => posix.dirname(path)));
+  const missing: string[] = [];
+  for (const parent of parents) {
+    if ((await hosts.kindOf(ctx, node, parent)) !== 'missing') continue;
+    missing.push(parent);
+    parents.add(posix.dirname(parent));
+  }
+  return missing.toSorted();
+}

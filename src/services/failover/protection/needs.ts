@@ -1,0 +1,228 @@
+/** Finds out what a project of this host needs of a standby, and what keeps it from running on any other host. */
+import type { Ctx } from '../../../context.js';
+import { containersOf, placementOf, portsOf, resourcesOf } from '../../../docker/container-spec.js';
+import { AppError } from '../../../errors.js';
+import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { labelsOf } from '../../../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import type { Placement } from '../../../lib/placement.js';
+import {
+  ownVolumeNames,
+  type SavedImage,
+  type SavedNetwork,
+  type SavedVolume,
+} from '../../projects/manifest.js';
+import { ownLabelsOf } from '../../projects/observation.js';
+import { isOwnNetwork } from '../../projects/replacement.js';
+import { isOnEveryHost } from '../../projects/sending/survey.js';
+import { activeReplica, isShared, storingNode } from '../../../volumes/records/volume.js';
+import { titleOf } from '../records.js';
+import type { ProtectionDeps } from './deps.js';
+import { type Archives, type ComposeFiles, readMountedFiles } from './files.js';
+import type { Observed } from './observation.js';
+import type { Needs, NetworkNeed } from './routes.js';
+
+/** The repository of the tags that keep images on a standby. */
+export const STANDBY_IMAGES = 'openebs-standby';
+const CONSTRAINT_LABEL = 'openebs.constraint';
+
+/** A project that is ready to be sent, unless it has problems. */
+export interface Assessment {
+  readonly observed: Observed;
+  readonly compose: ComposeFiles;
+  readonly archives: Archives;
+  /** With the memory of this project alone. */
+  readonly needs: Needs;
+  /** The conditions in the labels of its containers. */
+  readonly constraints: Placement['constraints'];
+  /** The hosts that store its volumes. */
+  readonly storingNodes: readonly string[];
+  /** Why no host can be its standby. */
+  readonly problems: readonly string[];
+}
+
+/** Returns the tag that an image of this host has on a standby. */
+export function standbyTagOf({ id }: SavedImage): string {
+  return `${STANDBY_IMAGES}:${id.replace('sha256:', '').slice(0, 12)}`;
+}
+
+/** Looks only at this host and at the records. */
+export async function assess(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  observed: Observed,
+  compose: ComposeFiles,
+): Promise<Assessment> {
+  const { name, containers, networks } = observed;
+  const mounted = await readMountedFiles(ctx, deps, observed);
+  const archives = new Map([...compose.archives, ...mounted.archives]);
+  const problems = [...ownProblemsOf(deps, observed), ...mounted.problems];
+  const records = ownVolumeNames(observed).flatMap((one) => deps.records.volume(one) ?? []);
+  const needs = {
+    name,
+    containers: containers.map((one) => one.name),
+    images: await imagesOf(ctx, deps, observed, problems),
+    ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
+    networks: networks.map((network) => networkNeedOf(observed, network)),
+    volumes: observed.volumes.map(({ name: volume, id, spec }) => ({
+      name: volume,
+      origin: id === null ? originOf(spec['DriverOpts']) : null,
+    })),
+    ...engineNeedsOf(observed),
+    cephPools: [...new Set(records.filter(isShared).map((one) => activeReplica(one).pool))],
+    paths: mounted.needs,
+    copies: [...archives.keys()],
+    memoryBytes: await memoryOf(ctx, deps, observed),
+  };
+  const constraints = await constraintsOf(ctx, deps, observed, problems);
+  const storingNodes = records.flatMap((one) => storingNode(one) ?? []);
+  return { observed, compose, archives, needs, constraints, storingNodes, problems };
+}
+
+/** @param problems gets one for each image that this host has lost */
+async function imagesOf(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  { containers }: Observed,
+  problems: string[],
+): Promise<Needs['images']> {
+  const images: Needs['images'][number][] = [];
+  for (const { image } of new Map(containers.map((one) => [one.image.id, one])).values()) {
+    const { id, reference } = image;
+    const found = await deps.engine.inspect(ctx, 'images', id);
+    if (found)
+      images.push({ reference, architecture: asText(found['Architecture']), tag: standbyTagOf(image) });
+    else problems.push(`its image ${reference} was removed or replaced: create its containers again`);
+  }
+  return images;
+}
+
+/** Returns the problems that need no call to find. */
+function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
+  const { containers, labelProblems, volumes } = observed;
+  const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
+  const host = deps.records.nodeName(deps.node);
+  const off = `the setting CLUSTER_API of host ${host} is off: run "sudo docker openebs set CLUSTER_API=on" there`;
+  return [
+    ...labelProblems,
+    ...(deps.sharesEngine ? [] : [off]),
+    ...volumes.flatMap((volume) => volumeProblemOf(deps, observed, volume) ?? []),
+    ...containers.flatMap(({ name, spec }) =>
+      containersOf(spec)
+        .filter((key) => !isMember(key))
+        .map(
+          (key) =>
+            `${name} uses the container ${key}, which would stay behind: put both into one Compose project`,
+        ),
+    ),
+  ];
+}
+
+function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: SavedVolume): string | null {
+  const { name, id } = volume;
+  if (id === null)
+    return isOnEveryHost(volume)
+      ? shareProblemOf(observed, volume)
+      : foreignVolumeProblemOf(observed, volume);
+  const record = deps.records.volume(name);
+  if (record && storingNode(record) === deps.node)
+    return `the data of volume ${name} is only on its own host: move it to a Ceph pool or to another host with "docker openebs volume move --restart"`;
+  // They could get different standbys, and only one host at a time can use a volume.
+  const other = deps.failovers
+    .all()
+    .find((one) => one.name !== observed.name && one.running.length > 0 && one.volumes.includes(name));
+  return other ? `${titleOf(other.name)} also uses volume ${name}: put both into one Compose project` : null;
+}
+
+/** A host that is only cut off would go on writing. */
+function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): string | null {
+  const mounts = members.flatMap(({ Mounts }) => asList(Mounts).map(asObject));
+  const isWritten = mounts.some(({ Name, RW }) => Name === name && RW !== false);
+  return isWritten && asObject(spec['DriverOpts'])['type'] !== 'tmpfs'
+    ? `volume ${name} is a network share, so the plugin cannot keep a lost host from writing to it: mount it read-only, or use an openebs volume`
+    : null;
+}
+
+/** Tells volumes of Docker's own driver apart. It leaves out the option `o`, which can have a password. */
+export function originOf(options: unknown): string {
+  const { device, type } = asObject(options);
+  return `${asText(type)} ${asText(device)}`;
+}
+
+function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolume): string {
+  const driver = asText(spec['Driver']);
+  if (driver !== 'local')
+    return `volume ${name} has the driver ${driver}, so the plugin cannot keep a lost host from writing to it: use an openebs volume`;
+  if (!isAnonymousVolume(name))
+    return `volume ${name} is a local volume: convert it with "docker openebs volume import ${name}"`;
+  const mountOf = ({ Mounts }: JsonObject) =>
+    asList(Mounts)
+      .map(asObject)
+      .find(({ Name }) => Name === name);
+  const member = members.find(mountOf) ?? {};
+  const place = `${asText(mountOf(member)?.['Destination'])} of ${asText(member['Name']).slice(1)}`;
+  return `${place} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
+}
+
+/** An engine refuses a container that asks for more than it has. */
+function engineNeedsOf({ containers }: Observed): Pick<Needs, 'runtimes' | 'logDrivers' | 'processors'> {
+  const settings = containers.map(({ spec }) => asObject(spec['HostConfig']));
+  const distinct = (values: readonly unknown[]) =>
+    [...new Set(values.map(asText))].filter((one) => one !== '');
+  return {
+    runtimes: distinct(settings.map(({ Runtime }) => Runtime)),
+    logDrivers: distinct(settings.map(({ LogConfig }) => asObject(LogConfig)['Type'])),
+    processors: Math.max(0, ...containers.map(({ spec }) => resourcesOf(spec).processors ?? 0)),
+  };
+}
+
+function networkNeedOf({ name: project, containers }: Observed, network: SavedNetwork): NetworkNeed {
+  const { name, spec } = network;
+  const addresses = containers.flatMap((one) => {
+    const endpoints = asObject(asObject(one.spec['NetworkingConfig'])['EndpointsConfig']);
+    const { IPv4Address, IPv6Address } = asObject(asObject(endpoints[name])['IPAMConfig']);
+    return [IPv4Address, IPv6Address].map(asText).filter((address) => address !== '');
+  });
+  const driver = asText(spec['Driver']);
+  return { name, isOwn: isOwnNetwork(project, network), driver, addresses, subnets: subnetsOf(spec) };
+}
+
+/** Returns the subnets of a network as the engine shows it, such as `172.18.0.0/16`. */
+export function subnetsOf({ IPAM }: JsonObject): string[] {
+  return asList(asObject(IPAM)['Config']).map((one) => asText(asObject(one)['Subnet']));
+}
+
+/** A limit says little about what a container needs, so this counts what it uses or has reserved. */
+async function memoryOf(
+  ctx: Ctx,
+  { standbyEngine }: ProtectionDeps,
+  { containers }: Observed,
+): Promise<number> {
+  let bytes = 0;
+  for (const { id, spec } of containers.filter(({ wasRunning }) => wasRunning)) {
+    const reserved = Number(asObject(spec['HostConfig'])['MemoryReservation'] ?? 0);
+    bytes += Math.max(reserved, await standbyEngine.usedMemoryBytes(ctx, id).catch(() => 0));
+  }
+  return bytes;
+}
+
+/** @param problems gets one for each invalid label */
+async function constraintsOf(
+  ctx: Ctx,
+  { engine }: ProtectionDeps,
+  { members }: Observed,
+  problems: string[],
+): Promise<Placement['constraints']> {
+  const constraints: Placement['constraints'][number][] = [];
+  for (const member of members.filter((one) => CONSTRAINT_LABEL in labelsOf(one))) {
+    const Labels = await ownLabelsOf(member, (id) => engine.inspect(ctx, 'images', id));
+    try {
+      constraints.push(...(placementOf({ Labels })?.constraints ?? []));
+    } catch (reason) {
+      problems.push(
+        `a label of ${asText(member['Name']).slice(1)} is invalid: ${AppError.from(reason).message}`,
+      );
+    }
+  }
+  return constraints;
+}

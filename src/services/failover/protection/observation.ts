@@ -1,0 +1,92 @@
+/** Finds out whether a project of this host has asked for failover, and what it consists of. */
+import type { Ctx } from '../../../context.js';
+import { labelsOf } from '../../../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { quote } from '../../../lib/text.js';
+import type { ProjectObjects } from '../../projects/manifest.js';
+import { PROJECT_MOVE } from '../../projects/move/plan.js';
+import { observeObjects } from '../../projects/observation.js';
+import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { FailoverDeps } from '../deps.js';
+import { membersOf } from '../members.js';
+
+/** One container with the value `true` asks for the failover of its whole project. */
+export const FAILOVER_LABEL = 'openebs.failover';
+
+/** A project or a single container that has asked for failover. It contains secrets. */
+export interface Observed extends ProjectObjects {
+  readonly name: string;
+  /** The inspections of its containers, the oldest first. */
+  readonly members: readonly JsonObject[];
+  /** Why a label of its containers does not count. */
+  readonly labelProblems: readonly string[];
+  /** The names of the containers whose last start has failed, for example because they wait for a volume. */
+  readonly unstarted: readonly string[];
+}
+
+type Deps = Pick<FailoverDeps, 'engine' | 'records'>;
+
+/** True if an inspected container has the label, also with an invalid value. */
+export function asksForFailover(container: JsonObject): boolean {
+  return (labelsOf(container)[FAILOVER_LABEL] ?? 'false') !== 'false';
+}
+
+/** Returns null if this host has no container of that name or project that asks for failover. */
+export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Observed | null> {
+  const members = await membersOf(ctx, deps, name);
+  const asking = members.filter(asksForFailover);
+  if (asking.length === 0) return null;
+  const labelProblems = await labelProblemsOf(ctx, deps, asking);
+  // It needs all volumes that it mounts, also those of other projects.
+  const required = members.flatMap(({ Mounts }) =>
+    asList(Mounts).map((one) => asText(asObject(one)['Name'])),
+  );
+  const objects = await observeObjects(ctx, deps, { project: name, members }, { required });
+  const unstarted = members
+    .filter(({ State }) => asText(asObject(State)['Error']) !== '')
+    .map(({ Name }) => asText(Name).slice(1));
+  const volumes = objects.volumes.filter(({ isMounted }) => isMounted);
+  return { ...objects, volumes, name, members, labelProblems, unstarted };
+}
+
+/** The author of an image must not decide that a container and its secrets go to another host. */
+async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly JsonObject[]): Promise<string[]> {
+  const [invalid, inherited] = [new Set<string>(), new Set<string>()];
+  let hasOwnLabel = false;
+  for (const member of asking) {
+    const value = asText(labelsOf(member)[FAILOVER_LABEL]);
+    const image = await engine.inspect(ctx, 'images', asText(member['Image']));
+    if (labelsOf(image)[FAILOVER_LABEL] === value) inherited.add(asText(asObject(member['Config'])['Image']));
+    else if (value === 'true') hasOwnLabel = true;
+    else invalid.add(value);
+  }
+  return [
+    ...[...invalid].map(
+      (value) => `its label ${FAILOVER_LABEL} has the value ${quote(value)}: use true or false`,
+    ),
+    ...(hasOwnLabel ? [] : [...inherited]).map(
+      (image) =>
+        `the label ${FAILOVER_LABEL} does not count, because the image ${image} has it too: build the image without it, or give the container the value false`,
+    ),
+  ];
+}
+
+/**
+ * True while an operation, such as a backup, may have stopped containers of the project in order to start them again. Not during a
+ * move or a rollback of the project: these replace the containers, so the standby has the wrong ones.
+ */
+export async function isInterrupted(
+  ctx: Ctx,
+  { liveness, operations }: Pick<FailoverDeps, 'liveness' | 'operations'>,
+  { name, volumes }: Observed,
+): Promise<boolean> {
+  // The operation of a lost host may never end.
+  const running = (await operations.list(ctx)).filter(
+    ({ node, state }) => state === 'running' && !isUnavailable(liveness, node),
+  );
+  const kinds = running.filter(({ subject }) => subject === name).map(({ kind }) => kind);
+  if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
+  const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
+  return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));
+}

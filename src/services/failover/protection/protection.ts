@@ -1,0 +1,282 @@
+/**
+ * Keeps the projects of this host ready for a failover. Each has two kinds of rounds, so that a long copy of an image does not delay
+ * the record of a stop: one records what runs, the other chooses and supplies the standby.
+ *
+ * INVARIANTS
+ * - A record names a version only after the standby has that parcel and its images.
+ * - A dead disk ends containers, and hides files and images. So what this host observes counts only if its disks work afterwards. The
+ *   exception is a new container, whose data the older parcel may not understand.
+ * - Only the chosen standby gets the parcel.
+ * - A record with an arrival belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { Ctx } from '../../../context.js';
+import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
+import { asList, asText } from '../../../lib/json.js';
+import { failoverName, type FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { storingNode } from '../../../volumes/records/volume.js';
+import { digestOf } from '../archives.js';
+import { titleOf } from '../records.js';
+import { type FailoverView, listFailovers } from '../view.js';
+import { adoptIfStartedByHand } from './adoption.js';
+import { chooseStandby, type FailedCopy } from './choice.js';
+import type { Delivered } from './delivery.js';
+import type { ProtectionDeps } from './deps.js';
+import { type ComposeFiles, readComposeFiles } from './files.js';
+import { assess, type Assessment } from './needs.js';
+import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
+import {
+  type Cover,
+  hasNewContainer,
+  type Presence,
+  presenceOf,
+  withCover,
+  withPresence,
+} from './record-changes.js';
+import { Rounds } from './rounds.js';
+import { Standby } from './standby.js';
+
+/** Files, ports and images change without an event on this host. */
+const RECHECK_MS = 60_000;
+const UNPROTECTED_MS = 15_000;
+/** The end of an operation causes no event of Docker. */
+const INTERRUPTED_MS = 10_000;
+/** This check reads only memory. */
+const SURROUNDINGS_MS = 1000;
+/** `kill` is how users tell a container that its files have changed. */
+const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
+
+/** What this process remembers about a project of this host. */
+interface Project {
+  observed: Observed;
+  compose?: { readonly containers: string; readonly files: ComposeFiles };
+  delivered?: Delivered | null;
+  memoryBytes?: number;
+  failedCopies?: Map<string, FailedCopy>;
+}
+
+/** Protects the projects of this host, and stands by for others, until the signal aborts. A host without any has no timer. */
+export class Protection {
+  readonly #ctx: Ctx;
+  readonly #deps: ProtectionDeps;
+  readonly #projects = new Map<string, Project>();
+  readonly #searches: Rounds;
+  readonly #recordings: Rounds;
+  readonly #supplies: Rounds;
+  readonly #watch: Rounds;
+  readonly #standby: Standby;
+  #surroundings = '';
+
+  constructor(ctx: Ctx, deps: ProtectionDeps) {
+    this.#ctx = ctx;
+    this.#deps = deps;
+    this.#standby = new Standby(deps);
+    this.#standby.serve(ctx);
+    this.#searches = new Rounds(ctx, 'list the containers that ask for failover', () => this.#search());
+    this.#recordings = new Rounds(ctx, 'record a project for its failover', (name) => this.#record(name));
+    this.#supplies = new Rounds(ctx, 'find a standby', (name) => this.#supply(name));
+    this.#watch = new Rounds(ctx, 'watch the standbys', () => Promise.resolve(this.#followSurroundings()));
+    deps.failovers.onChange((name) => {
+      if (this.#recordings.names().includes(name) || this.#isAboutThisHost(deps.failovers.get(name)))
+        this.check(name);
+    });
+  }
+
+  /** Looks at a project again soon. */
+  check(name: string): void {
+    if (failoverName.safeParse(name).success) this.#recordings.request(name);
+  }
+
+  /** Returns the projects of all hosts that have asked for failover. */
+  views(): FailoverView[] {
+    return listFailovers(this.#deps);
+  }
+
+  /** Follows Docker's events. The stream begins with a gap. */
+  hear(item: StreamItem): void {
+    this.#standby.hear(item);
+    if (item.kind === 'event') this.#hearEvent(item.event);
+    else if (item.gap.reason !== 'renewed') this.#searches.request('');
+  }
+
+  #hearEvent({ type, action, attributes }: DockerEvent): void {
+    if (type === 'network')
+      for (const [name, { observed }] of this.#projects)
+        if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
+    if (type !== 'container' || !ACTIONS.has(action)) return;
+    const followed = this.#recordings.names();
+    for (const name of namesOf(attributes[PROJECT_LABEL], [attributes['name'], attributes['oldName']]))
+      if (FAILOVER_LABEL in attributes || followed.includes(name)) this.check(name);
+  }
+
+  #isAboutThisHost(record: FailoverRecord | null): boolean {
+    const { node } = this.#deps;
+    return record !== null && (record.node === node || record.namesakes.includes(node));
+  }
+
+  async #search(): Promise<null> {
+    const { failovers, standbyEngine } = this.#deps;
+    for (const record of failovers.all()) if (this.#isAboutThisHost(record)) this.check(record.name);
+    for (const container of await standbyEngine.containersWith(this.#ctx, FAILOVER_LABEL))
+      for (const name of namesOf(labelsOf(container)[PROJECT_LABEL], asList(container['Names'])))
+        this.check(name);
+    return null;
+  }
+
+  async #record(name: string): Promise<number | null> {
+    const [ctx, deps] = [this.#ctx, this.#deps];
+    if (!deps.isSettled(name)) return SURROUNDINGS_MS;
+    // A takeover that ends during the observation has started containers that the observation lacks.
+    const before = deps.failovers.get(name);
+    const observed = await observe(ctx, deps, name);
+    const presence = observed && (await presenceNow(ctx, deps, observed, before));
+    if (before?.node === deps.node && !hasNewContainer(before, presence)) await deps.disks.require(ctx);
+    if (presence) await adoptIfStartedByHand(ctx, deps, presence);
+    const isConcerned = presence !== null || this.#isAboutThisHost(before);
+    const record = isConcerned ? await this.#write(name, presence, before) : null;
+    this.#follow(name, isProtectable(record, deps.node) ? observed : null);
+    return pauseAfter(before?.node === deps.node ? before.arrival : undefined, presence);
+  }
+
+  async #write(
+    name: string,
+    presence: Presence | null,
+    before: FailoverRecord | null,
+  ): Promise<FailoverRecord | null> {
+    const { failovers, isSettled, node, records } = this.#deps;
+    const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
+    const change = (record: FailoverRecord | null) =>
+      before?.arrival || !isSettled(name) ? record : withPresence(record, presence, writer);
+    const record = await failovers.change(this.#ctx, name, change, {
+      // The cache of a host that was cut off does not show yet that it has lost the project.
+      if: [{ key: keys.projectEviction(node, name), absent: true }],
+      then: [],
+    });
+    if (record?.namesakes.includes(node) && !before?.namesakes.includes(node)) {
+      const problems = [`host ${records.nodeName(record.node)} runs one with the same name`];
+      this.#report(name, { standby: null, version: null, problems });
+    }
+    return record;
+  }
+
+  /** @param observed null if the project needs no standby from this host */
+  #follow(name: string, observed: Observed | null): void {
+    if (observed === null) {
+      this.#projects.delete(name);
+      return;
+    }
+    this.#projects.set(name, Object.assign(this.#projects.get(name) ?? {}, { observed }));
+    this.#supplies.request(name);
+    this.#watch.request('');
+  }
+
+  async #supply(name: string): Promise<number | null> {
+    const { failovers, node } = this.#deps;
+    const [project, record] = [this.#projects.get(name), failovers.get(name)];
+    if (!project || !record || !isProtectable(record, node)) return null;
+    const presence = presenceOf(project.observed);
+    const cover = await this.#findCover(project, record).catch((reason: unknown) => {
+      // An engine that stops or restarts changes nothing about the standby.
+      if (hasCode(reason, 'unavailable', 'canceled')) throw reason;
+      return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
+    });
+    await this.#deps.disks.require(this.#ctx);
+    const after = await failovers.change(this.#ctx, name, (now) =>
+      now?.number === record.number ? withCover(now, presence, cover, node) : now,
+    );
+    const isNews = !isDeepStrictEqual([cover.standby, cover.problems], [record.standby, record.problems]);
+    if (isNews && isDeepStrictEqual(after?.problems, cover.problems)) this.#report(name, cover);
+    return cover.problems.length > 0 ? UNPROTECTED_MS : null;
+  }
+
+  async #findCover(project: Project, record: FailoverRecord): Promise<Cover> {
+    const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
+    const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
+    // Files that are edited later do not describe these containers.
+    if (project.compose?.containers !== containers) {
+      project.compose = { containers, files: await readComposeFiles(ctx, deps, observed) };
+      project.failedCopies?.clear();
+    }
+    const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
+    const assessment = await assess(ctx, deps, observed, project.compose.files);
+    await deps.parcels.noteFiles(record.name, ownFilesOf(assessment));
+    project.memoryBytes = assessment.needs.memoryBytes;
+    const promisedBytes = (standby: string) =>
+      [...this.#projects]
+        .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)
+        .reduce((sum, [, { memoryBytes = 0 }]) => sum + memoryBytes, 0);
+    const search = { record, assessment, last: project.delivered ?? null, promisedBytes, failedCopies };
+    const { cover, delivered } = await chooseStandby(ctx, deps, search);
+    project.delivered = delivered;
+    return cover;
+  }
+
+  #report(name: string, { standby, problems }: Cover): void {
+    const { events, records } = this.#deps;
+    const [log, reason] = [this.#ctx.log, problems.join('; ')];
+    const attributes = reason === '' ? { standby: records.nodeName(standby ?? '') } : { reason };
+    if (reason === '') log.info(attributes, `${titleOf(name)} can fail over`);
+    else log.warn(attributes, `${titleOf(name)} cannot fail over`);
+    events.note({
+      type: 'project',
+      action: reason === '' ? 'protected' : 'unprotected',
+      actorId: name,
+      attributes,
+    });
+  }
+
+  /** Chooses all standbys again when a host comes or goes, or a volume has moved. */
+  #followSurroundings(): number | null {
+    const { etcdHosts, failovers, liveness, records } = this.#deps;
+    const names = [...this.#projects.keys()];
+    const volumes = names.flatMap((name) => failovers.get(name)?.volumes ?? []);
+    const now = JSON.stringify([
+      records.nodes().map((node) => [node, isUnavailable(liveness, node), records.isDrained(node)]),
+      volumes.flatMap((name) => records.readableVolume(name) ?? []).map(storingNode),
+      etcdHosts(),
+    ]);
+    if (now !== this.#surroundings) for (const name of names) this.#supplies.request(name);
+    this.#surroundings = now;
+    return names.length > 0 ? SURROUNDINGS_MS : null;
+  }
+}
+
+/** Returns path -> digest. A file outside of the project's directory may belong to the host, or to other projects too. */
+function ownFilesOf({ archives, compose }: Assessment): Record<string, string> {
+  const { directory } = compose.source;
+  const own = [...archives].filter(([path]) => directory !== '' && `${path}/`.startsWith(`${directory}/`));
+  return Object.fromEntries(own.map(([path, archive]) => [path, digestOf(archive)]));
+}
+
+/** Asks for the operations only if a container has stopped. */
+async function presenceNow(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  observed: Observed,
+  before: FailoverRecord | null,
+): Promise<Presence> {
+  const presence = presenceOf(observed);
+  const hasStopped =
+    before?.node === deps.node && before.running.some((name) => !presence.running.includes(name));
+  return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
+}
+
+/** @param arrival of a takeover on this host */
+function pauseAfter(arrival: FailoverRecord['arrival'], presence: Presence | null): number | null {
+  if (arrival) return arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
+  return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
+}
+
+function isProtectable(record: FailoverRecord | null, node: string): boolean {
+  return record?.node === node && !record.arrival && record.running.length > 0;
+}
+
+/** Returns the names of the records to which a container may belong: its label of Compose can come from its image. */
+function namesOf(project: unknown, names: readonly unknown[]): string[] {
+  const singles = names.map(asText).filter((name) => name !== '');
+  return [asText(project), ...singles.map((name) => SINGLE_CONTAINER + name.replace(/^\//, ''))];
+}

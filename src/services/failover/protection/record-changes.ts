@@ -1,0 +1,108 @@
+/** Decides how the host of a project changes its record. The functions here only compute. */
+import { isDeepStrictEqual } from 'node:util';
+import { ownVolumeNames } from '../../projects/manifest.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { Observed } from './observation.js';
+
+/** What a host has of a project. */
+export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes'> {
+  /** The IDs of its containers. */
+  readonly containers: readonly string[];
+  readonly unstarted: readonly string[];
+  /** True if containers that have stopped should still run. */
+  readonly isInterrupted: boolean;
+}
+
+/** The result of the search for a standby. */
+export type Cover = Pick<FailoverRecord, 'standby' | 'version' | 'problems'>;
+
+/** The host that writes. */
+export interface Writer {
+  readonly node: string;
+  readonly isOfCluster: (node: string) => boolean;
+}
+
+/** Leaves out the secrets. */
+export function presenceOf(observed: Observed): Presence {
+  const { name, containers, unstarted } = observed;
+  return {
+    name,
+    running: containers.flatMap((one) => (one.wasRunning ? one.name : [])).toSorted(),
+    volumes: ownVolumeNames(observed),
+    containers: containers.map(({ id }) => id).toSorted(),
+    unstarted,
+    isInterrupted: false,
+  };
+}
+
+/**
+ * Returns the record after a host has inspected its containers; the same object if nothing changes.
+ * @param presence null if the host has no such project
+ */
+export function withPresence(
+  record: FailoverRecord | null,
+  presence: Presence | null,
+  writer: Writer,
+): FailoverRecord | null {
+  const { node } = writer;
+  const running = presence && presence.running.length > 0 ? presence : null;
+  if (record === null) return running && begun(running, node, 0);
+  if (record.arrival) return record;
+  if (record.node === node) return presence && updated(record, presence);
+  if (running && isAbandoned(record, writer)) return begun(running, node, record.number);
+  return withNamesake(record, node, running !== null);
+}
+
+/** Returns the record of a project that has no standby yet. */
+export function begun(presence: Presence, node: string, number: number): FailoverRecord {
+  const { name, running, volumes, containers } = presence;
+  const facts = { name, running, volumes, observed: { node, containers } };
+  return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
+}
+
+/** A stopped project yields its name, as the old containers of a move must. */
+function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }: Writer): boolean {
+  return running.length === 0 || (version === null && !isOfCluster(node));
+}
+
+function updated(record: FailoverRecord, now: Presence): FailoverRecord {
+  const { containers, isInterrupted, unstarted, volumes } = now;
+  const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
+  const running = [...new Set([...now.running, ...waiting])].toSorted();
+  // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the parcel.
+  const isOutdated = record.observed?.node === record.node && !describes(record, now);
+  const version = isOutdated ? null : record.version;
+  const problems = running.length === 0 ? [] : record.problems;
+  const observed = { node: record.node, containers };
+  return unlessEqual(record, { ...record, running, volumes, observed, version, problems });
+}
+
+/** True if the host has created a container since it has last written the record. */
+export function hasNewContainer({ node, observed }: FailoverRecord, now: Presence | null): boolean {
+  return observed?.node === node && now?.containers.some((id) => !observed.containers.includes(id)) === true;
+}
+
+function describes({ observed }: FailoverRecord, { containers }: Presence): boolean {
+  return isDeepStrictEqual(observed?.containers, containers);
+}
+
+function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean): FailoverRecord {
+  const others = record.namesakes.filter((one) => one !== node);
+  return unlessEqual(record, { ...record, namesakes: isNamesake ? [...others, node].toSorted() : others });
+}
+
+/** Returns the record with a standby. It returns the same object if the project has changed or left since the search began. */
+export function withCover(
+  record: FailoverRecord | null,
+  presence: Presence,
+  cover: Cover,
+  node: string,
+): FailoverRecord | null {
+  if (record?.node !== node || record.arrival) return record;
+  if (!describes(record, presence)) return record;
+  return unlessEqual(record, { ...record, ...cover });
+}
+
+function unlessEqual(before: FailoverRecord, after: FailoverRecord): FailoverRecord {
+  return isDeepStrictEqual(before, after) ? before : after;
+}

@@ -1,0 +1,87 @@
+/** The calls from the host of a project to its standby. */
+import { z } from 'zod';
+import type { RequestRoute, Route } from '../../../cluster/link/link.js';
+import { failoverName } from '../../../cluster/state/failover-record.js';
+
+const texts = z.array(z.string()).readonly();
+
+const pathNeed = z.object({
+  path: z.string(),
+  /** What it is on the host of the project. */
+  kind: z.enum(['directory', 'file', 'missing', 'unknown']),
+  /** Of its content. Null: the parcel has no copy, so the standby needs its own. */
+  digest: z.string().nullable(),
+  /** True if that is because of its size. */
+  isLarge: z.boolean(),
+  /** The files in its copy. */
+  names: texts,
+});
+/** A path that a project mounts. */
+export type PathNeed = z.infer<typeof pathNeed>;
+
+const networkNeed = z.object({
+  name: z.string(),
+  /** True if Compose has created it for this project. */
+  isOwn: z.boolean(),
+  driver: z.string(),
+  /** The fixed IP addresses of the containers. */
+  addresses: texts,
+  subnets: texts,
+});
+/** A network that a project joins. */
+export type NetworkNeed = z.infer<typeof networkNeed>;
+
+const needsShape = z.object({
+  name: failoverName,
+  containers: texts,
+  /** `tag` keeps the image on the standby. */
+  images: z.array(z.object({ reference: z.string(), architecture: z.string(), tag: z.string() })).readonly(),
+  ports: z
+    .array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() }))
+    .readonly(),
+  networks: z.array(networkNeed).readonly(),
+  /** `origin` is null for an openebs volume. */
+  volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })).readonly(),
+  runtimes: texts,
+  logDrivers: texts,
+  /** The highest limit of one container. */
+  processors: z.number(),
+  cephPools: texts,
+  paths: z.array(pathNeed).readonly(),
+  /** The paths of all files in the parcel. */
+  copies: texts,
+  /** Of all projects that would arrive together with this one. */
+  memoryBytes: z.number(),
+});
+/** What a project needs of a host. Each candidate gets it, so it has nothing of the configuration of the containers. */
+export type Needs = z.infer<typeof needsShape>;
+
+const verdictShape = z.object({
+  /** Why the host cannot be the standby. Each follows "host NAME ". */
+  obstacles: texts,
+  /** True if the only obstacle is a Ceph that does not answer, which may be the same for all hosts. */
+  isInDoubt: z.boolean(),
+  /** The parents of the copies that it lacks. */
+  missingDirectories: texts,
+  /** The parcels of the project that it has. */
+  versions: texts,
+});
+/** What a host answers to the needs of a project. */
+export type Verdict = z.infer<typeof verdictShape>;
+
+/** Asks a host whether it can be the standby. */
+export const checkRoute: RequestRoute<Needs, Verdict> = {
+  name: 'standby-check',
+  action: 'check',
+  input: needsShape,
+  output: verdictShape,
+  timeoutMs: 30_000,
+};
+
+/** Takes a `StandbyParcel` as its body, and answers when that is on the disk. */
+export const parcelRoute: Route<null> = {
+  name: 'standby-parcel',
+  action: 'send the configuration to',
+  input: z.null(),
+  timeoutMs: 60_000,
+};

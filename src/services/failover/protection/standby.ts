@@ -1,0 +1,159 @@
+/** What this host does as a standby before a failover: it answers checks, keeps parcels and images, and deletes those that are obsolete. */
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import type { Ctx } from '../../../context.js';
+import type { StreamItem } from '../../../docker/docker-event.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { parseJson } from '../../../lib/json.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { requireSharedEngine } from '../../projects/sending/routes.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { type ParcelKey, standbyParcelShape } from '../parcels.js';
+import type { ProtectionDeps } from './deps.js';
+import { missingParents, obstaclesTo } from './fitness.js';
+import { STANDBY_IMAGES } from './needs.js';
+import { Rounds } from './rounds.js';
+import { checkRoute, type Needs, parcelRoute, type Verdict } from './routes.js';
+
+/** The sender names a parcel in the record within this time, or sends another one. */
+const UNNAMED_PARCEL_MS = 120_000;
+/** The images arrive between the check and the parcel. */
+const UNNAMED_IMAGES_MS = 3_600_000;
+const TIDY_MS = 60_000;
+
+/** The images that a project may be sending. */
+interface Expected {
+  readonly tags: readonly string[];
+  readonly untilMs: number;
+}
+
+/** Serves the hosts of projects. */
+export class Standby {
+  readonly #deps: ProtectionDeps;
+  #tidying: Rounds | null = null;
+  /** Two checks at once would find each other's test of a port. */
+  readonly #turns = new KeyedMutex();
+  /** Version -> until when its parcel stays, although no record has named it yet. */
+  readonly #unnamed = new Map<string, number>();
+  readonly #expected = new Map<string, Expected>();
+
+  constructor(deps: ProtectionDeps) {
+    this.#deps = deps;
+  }
+
+  /** Runs until the signal aborts. */
+  serve(ctx: Ctx): void {
+    const deps = this.#deps;
+    this.#tidying = new Rounds(ctx, 'delete what this host has kept as a standby', () =>
+      this.#turns.run('parcels', ctx.signal, () => this.#tidy(ctx)),
+    );
+    deps.link.serveRequest(ctx, checkRoute, (caller, { input }) => this.#check(caller, input));
+    deps.link.serveStream(ctx, parcelRoute, async (caller, { body }) => {
+      requireSharedEngine(deps);
+      const json = await text(body);
+      await this.#turns.run('parcels', caller.signal, () => this.#receive(caller, json));
+      return Readable.from([]);
+    });
+    deps.failovers.onChange(() => {
+      this.#tidying?.request('');
+    });
+    void deps.parcels
+      .removeUnfinished()
+      .catch(() => undefined)
+      .then(() => this.#tidying?.request(''));
+  }
+
+  /** Follows Docker's events, because `docker image prune --all` also deletes the images of a standby. */
+  hear(item: StreamItem): void {
+    if (item.kind === 'event' && item.event.type === 'image' && item.event.action === 'delete')
+      this.#tidying?.request('');
+  }
+
+  async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
+    const { name, images, copies } = needs;
+    const obstacles = await this.#turns.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
+    const isInDoubt = obstacles.length === 0;
+    for (const pool of isInDoubt ? needs.cephPools : [])
+      if (!(await this.#deps.reachesPool(ctx, pool)))
+        obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
+    if (obstacles.length > 0) return { obstacles, isInDoubt, missingDirectories: [], versions: [] };
+    if (!this.#expected.has(name)) this.#tidying?.request('');
+    this.#expected.set(name, {
+      tags: images.map(({ tag }) => tag),
+      untilMs: performance.now() + UNNAMED_IMAGES_MS,
+    });
+    const versions: string[] = [];
+    for (const key of await this.#deps.parcels.list())
+      if (key.name === name && (await this.#deps.parcels.find(key))) versions.push(key.version);
+    return {
+      obstacles,
+      isInDoubt: false,
+      versions,
+      missingDirectories: await missingParents(ctx, this.#deps, copies),
+    };
+  }
+
+  async #receive(ctx: Ctx, json: string): Promise<void> {
+    // The error of a parser could quote a password.
+    const { data } = standbyParcelShape.safeParse(parseJson(json));
+    if (!data) throw new AppError('invalid_argument', 'it cannot read that: upgrade its plugin');
+    ctx.signal.throwIfAborted();
+    this.#unnamed.set(data.version, performance.now() + UNNAMED_PARCEL_MS);
+    await this.#deps.parcels.save(data);
+    this.#tidying?.request('');
+  }
+
+  async #tidy(ctx: Ctx): Promise<number | null> {
+    const { engine, parcels, sharesEngine } = this.#deps;
+    const needed = new Set<string>();
+    const kept = await parcels.list();
+    if (!sharesEngine && kept.length === 0) return null;
+    for (const key of kept) {
+      if (await this.#isNeeded(ctx, key)) for (const tag of await this.#verify(ctx, key)) needed.add(tag);
+      else await parcels.delete(key);
+    }
+    const present = await engine.tagsOf(ctx, STANDBY_IMAGES);
+    for (const tag of this.#expectedTags()) needed.add(tag);
+    for (const tag of present.filter((one) => !needed.has(one)))
+      await engine.remove(ctx, 'images', tag).catch((reason: unknown) => {
+        // A container uses the image, and this is its last tag.
+        if (!hasCode(reason, 'conflict')) throw reason;
+      });
+    return needed.size > 0 ? TIDY_MS : null;
+  }
+
+  /** Returns the tags of a parcel. If it could not start, the record loses its version, so that its host sends all again at once. */
+  async #verify(ctx: Ctx, key: ParcelKey): Promise<readonly string[]> {
+    const { engine, failovers, node, parcels } = this.#deps;
+    const received = await parcels.find(key);
+    let isComplete = received !== null;
+    for (const { image } of received?.parcel.containers ?? [])
+      isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
+    if (!isComplete)
+      await failovers.change(ctx, key.name, (now) =>
+        now?.standby === node && now.version === key.version && !now.arrival
+          ? { ...now, version: null }
+          : now,
+      );
+    return received?.tags ?? [];
+  }
+
+  #expectedTags(): string[] {
+    const { failovers, node } = this.#deps;
+    for (const [name, { untilMs }] of this.#expected)
+      if (untilMs < performance.now() || (failovers.get(name)?.node ?? node) === node)
+        this.#expected.delete(name);
+    return [...this.#expected.values()].flatMap(({ tags }) => tags);
+  }
+
+  async #isNeeded(ctx: Ctx, { name, version }: ParcelKey): Promise<boolean> {
+    const { failovers, node } = this.#deps;
+    const isNamedBy = (record: FailoverRecord | null) =>
+      record?.version === version && (record.arrival ? record.node : record.standby) === node;
+    // The cache can be behind, so only shared state can condemn a parcel.
+    const record = isNamedBy(failovers.get(name)) ? failovers.get(name) : await failovers.fetch(ctx, name);
+    if (record && !isNamedBy(record) && (this.#unnamed.get(version) ?? 0) > performance.now()) return true;
+    this.#unnamed.delete(version);
+    return isNamedBy(record);
+  }
+}

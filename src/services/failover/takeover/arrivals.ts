@@ -1,0 +1,143 @@
+/** Starts the projects that this host has taken over. Each try observes what is left to do, so it survives a crash. */
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { asText } from '../../../lib/json.js';
+import type { SavedContainer } from '../../projects/manifest.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { titleOf } from '../records.js';
+import { unpackReceived } from '../unpacking.js';
+import { hasParcel } from './decision.js';
+import type { TakeoverDeps } from './deps.js';
+import { containersOf } from './old-host.js';
+import { isWaiting, startWithVolumes } from './starting.js';
+
+/** Only failures of the project itself count. It waits without a limit for its volumes, for etcd and for the engine. */
+export const MOST_TRIES = 5;
+/** Keeps the record small. */
+const MOST_CHARACTERS = 400;
+const TAKEN_BY_USER = { arrival: undefined, version: null };
+
+/** The failed tries of one failover. They are in memory, so that a restart of the plugin tries again. */
+interface Failures {
+  readonly number: number;
+  readonly tries: number;
+  /** When the first try began, by the monotonic clock. */
+  readonly sinceMs: number;
+  /** The IDs of its containers after the last try. */
+  readonly containers: string;
+}
+
+/** Creates and starts projects, and ends their takeovers. */
+export class Arrivals {
+  readonly #deps: TakeoverDeps;
+  readonly #failures = new Map<string, Failures>();
+
+  constructor(deps: TakeoverDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Makes one try. After the last one, it only checks whether a user has taken charge.
+   * @throws why the project does not run, after it has written that into the record
+   */
+  async advance(ctx: Ctx, name: string): Promise<void> {
+    const record = await this.#confirm(ctx, name);
+    if (record === null) return;
+    const known = this.#failures.get(name);
+    const failures =
+      known?.number === record.number
+        ? known
+        : { number: record.number, tries: 0, sinceMs: performance.now(), containers: '' };
+    if (failures.tries < MOST_TRIES)
+      await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
+    else if (!(await this.#hasUserActed(ctx, record, failures))) return;
+    await failPoint('after failover has started a project');
+    await this.#update(ctx, record, failures.tries < MOST_TRIES ? arrived : () => TAKEN_BY_USER);
+    this.#failures.delete(name);
+    ctx.log.info({ project: titleOf(name) }, 'the failover has ended');
+  }
+
+  /** After a boot, the cache may be outdated. Only a host with a heartbeat can trust what it reads. */
+  async #confirm(ctx: Ctx, name: string): Promise<FailoverRecord | null> {
+    const { failovers, liveness, node } = this.#deps;
+    if (liveness.unavailableMs(node) !== 0) return null;
+    const record = await failovers.fetch(ctx, name);
+    return record?.node === node && record.arrival ? record : null;
+  }
+
+  async #start(ctx: Ctx, record: FailoverRecord): Promise<void> {
+    await startWithVolumes(ctx, this.#deps, await this.#create(ctx, record));
+  }
+
+  async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {
+    const deps = this.#deps;
+    if (!(await hasParcel(deps, record))) {
+      const own = await containersOf(ctx, deps, record.name);
+      // This host has taken the project back.
+      if (own.length > 0)
+        return own.map((one) => ({ ...one, wasRunning: record.running.includes(one.name) }));
+    }
+    await this.#rejectStrangers(ctx, record);
+    return unpackReceived(ctx, deps, record);
+  }
+
+  /** The plugin would take a container of another project for one that an earlier try has created. */
+  async #rejectStrangers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
+    const { engine, parcels } = this.#deps;
+    const { parcel } = await parcels.get({ name, version: version ?? '' });
+    const own = await containersOf(ctx, this.#deps, name);
+    for (const wanted of parcel.containers) {
+      const found = await engine.inspect(ctx, 'containers', wanted.name);
+      if (asText(found?.['Name']) === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
+        throw new AppError('conflict', `another container has the name ${wanted.name}`);
+    }
+  }
+
+  async #fail(ctx: Ctx, record: FailoverRecord, before: Failures, reason: unknown): Promise<never> {
+    ctx.signal.throwIfAborted();
+    const { message } = AppError.from(reason);
+    const tries = before.tries + (isWaiting(reason) ? 0 : 1);
+    const containers = idsOf(await containersOf(ctx, this.#deps, record.name));
+    this.#failures.set(record.name, { ...before, tries, containers });
+    const { failoverAfterMs, heartbeatMs, node, records } = this.#deps;
+    const host = records.nodeName(node);
+    const state = tries < MOST_TRIES ? 'starting' : 'failed';
+    const remedy = `. The plugin has given up after ${String(tries)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
+    const problem = message.trim().slice(0, MOST_CHARACTERS) + (state === 'failed' ? remedy : '');
+    const isStuck = state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + heartbeatMs;
+    await this.#update(ctx, record, ({ arrival }) => ({
+      arrival: arrival && { ...arrival, state, problem, mayReturn: isStuck && arrival.isFinal !== true },
+    }));
+    throw reason;
+  }
+
+  /** True if somebody has started, replaced or removed the containers since the plugin gave up. */
+  async #hasUserActed(ctx: Ctx, { name, running }: FailoverRecord, failures: Failures): Promise<boolean> {
+    const now = await containersOf(ctx, this.#deps, name);
+    const runs = (wanted: string) => now.some((one) => one.name === wanted && one.wasRunning);
+    return idsOf(now) !== failures.containers || (now.length > 0 && running.every(runs));
+  }
+
+  async #update(
+    ctx: Ctx,
+    { name, number }: FailoverRecord,
+    fields: (now: FailoverRecord) => Partial<FailoverRecord>,
+  ): Promise<void> {
+    await this.#deps.failovers.change(ctx, name, (now) => {
+      if (now?.number !== number) return now;
+      const after = { ...now, ...fields(now) };
+      return JSON.stringify(after) === JSON.stringify(now) ? now : after;
+    });
+  }
+}
+
+/** The old host stays the standby until this host has supplied another one, which can take minutes. It still has its containers. */
+function arrived({ arrival }: FailoverRecord): Partial<FailoverRecord> {
+  const problems = ['it has just failed over, and its host is looking for a new standby'];
+  return { arrival: undefined, standby: arrival?.from ?? null, problems };
+}
+
+function idsOf(containers: readonly SavedContainer[]): string {
+  return containers.map(({ id }) => id).join();
+}

@@ -1,0 +1,119 @@
+/**
+ * Keeps a starting engine from starting the containers of protected projects, which may run on another host by now.
+ *
+ * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers that it has started before.
+ * So the plugin clears that flag in the engine's files before it listens. The engine sets it again at the next start of the container,
+ * and the restart policy stays as it is. This file imports no package, because the engine does not wait long.
+ */
+import { mkdir, open, readdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { readJsonFile, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
+import { findHostRoot, locateOnHost } from '../../../lib/host-root.js';
+
+/** What to hold when the engine starts again. */
+export interface HoldList {
+  /** Docker's data directory on the host. */
+  readonly dataRoot: string;
+  /** The run of the engine in which no container is held any more (docker/engine-run.ts). */
+  readonly engineRun: string;
+  /** The names of their records. */
+  readonly projects: readonly string[];
+}
+
+const isText = (value: unknown) => typeof value === 'string';
+
+const listShape = {
+  parse(value: unknown): HoldList {
+    const { dataRoot, engineRun, projects } = asObject(value);
+    if (isText(dataRoot) && isText(engineRun) && Array.isArray(projects) && projects.every(isText))
+      return { dataRoot, engineRun, projects };
+    throw new TypeError('a field is missing or has the wrong type');
+  },
+};
+
+/** A container that the engine has not started because of the hold. */
+export interface HeldContainer {
+  readonly id: string;
+  readonly isManuallyStopped: boolean;
+}
+
+const FILE = '/var/lib/openebs/boot-hold.json';
+const FLAG = '"HasBeenStartedBefore":';
+/** The engine reads this as false. It is as long as `true`, so the change is one small write, which also works on a full disk. */
+const CLEARED = 'null';
+
+/** Reads and changes the list, and the files of the engine. */
+export class BootHold {
+  readonly #view: (hostPath: string) => string;
+
+  /** @param view converts a path on the host to the path in this process */
+  constructor(view: (hostPath: string) => string) {
+    this.#view = view;
+  }
+
+  /**
+   * Returns null if this host has nothing to hold.
+   * @throws `internal` if the file is damaged
+   */
+  read(): Promise<HoldList | null> {
+    return readList(this.#view(FILE));
+  }
+
+  /** Replaces the list. Null removes it. */
+  async save(list: HoldList | null): Promise<void> {
+    const file = this.#view(FILE);
+    if (list === null) return rm(file, { force: true });
+    await mkdir(path.dirname(file), { recursive: true });
+    await writeFileAtomic(file, JSON.stringify(list));
+  }
+
+  /** Holds the containers of the listed projects, unless only the plugin has restarted. */
+  async hold(engineRun: string): Promise<void> {
+    // The plugin does not follow the host's mounts yet, and may just have mounted the data directory there.
+    const list = await readList((await locateOnHost(this.#view, FILE)).inPlugin);
+    if (list === null || list.engineRun === engineRun) return;
+    for await (const { handle, content, config } of this.#containers(list, 'r+')) {
+      const at = content.indexOf(`${FLAG}true`);
+      if (at >= 0 && list.projects.some((project) => belongsTo(config, project)))
+        await handle.write(CLEARED, at + FLAG.length);
+    }
+  }
+
+  /** Returns the containers that were held at this or an earlier boot, and have not started since. */
+  async held(list: HoldList, project: string): Promise<HeldContainer[]> {
+    const found: HeldContainer[] = [];
+    for await (const { config } of this.#containers(list, 'r')) {
+      const hasRun = Date.parse(asText(asObject(config['State'])['StartedAt'])) > 0;
+      if (hasRun && config['HasBeenStartedBefore'] !== true && belongsTo(config, project))
+        found.push({
+          id: asText(config['ID']),
+          isManuallyStopped: config['HasBeenManuallyStopped'] === true,
+        });
+    }
+    return found;
+  }
+
+  async *#containers({ dataRoot }: HoldList, flags: 'r' | 'r+') {
+    // Docker's data directory can be outside of what config.json mounts.
+    const directory = path.join(await findHostRoot(this.#view), dataRoot, 'containers');
+    for (const id of (await unlessMissing(readdir(directory))) ?? []) {
+      await using handle = await unlessMissing(open(path.join(directory, id, 'config.v2.json'), flags));
+      if (handle === null) continue;
+      const content = await handle.readFile();
+      yield { handle, content, config: asObject(parseJson(content.toString())) };
+    }
+  }
+}
+
+function readList(file: string): Promise<HoldList | null> {
+  return readJsonFile(file, listShape, `${FILE} is damaged: the plugin replaces it`);
+}
+
+/** An image may have set the label. That only delays the start of its container. */
+function belongsTo(config: JsonObject, project: string): boolean {
+  return [labelsOf(config)[PROJECT_LABEL], asText(config['Name']).replace('/', SINGLE_CONTAINER)].includes(
+    project,
+  );
+}

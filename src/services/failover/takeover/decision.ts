@@ -1,0 +1,130 @@
+/**
+ * Decides that a project belongs to this host from now on.
+ *
+ * INVARIANTS
+ * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a pause. So nothing fails over
+ *   while etcd has no majority, and a host that has written its heartbeat and then reads the record knows whether it has the project.
+ * - No project moves back, except to a host whose successor cannot start it, or was lost before it had a new standby.
+ */
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { asText } from '../../../lib/json.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { keys } from '../../../cluster/state/keys.js';
+import type { Comparison } from '../../../cluster/state/state.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { isHeldExclusively, storingNode } from '../../../volumes/records/volume.js';
+import { membersOf } from '../members.js';
+import { titleOf } from '../records.js';
+import type { TakeoverDeps } from './deps.js';
+import { evictionFrom } from './evictions.js';
+
+/** True if this host is next, and the host of the project has been unavailable for long enough, or cannot start it. It answers from memory. */
+export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
+  const { cache, disks, failoverAfterMs, liveness, node } = deps;
+  if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null)
+    return false;
+  const isLost =
+    isUnavailable(liveness, record.node, failoverAfterMs) &&
+    cache.get(keys.failoverPause(record.node)) === null;
+  return (isLost || isOffered(record)) && areMountable(deps, record);
+}
+
+function isOffered({ arrival }: FailoverRecord): boolean {
+  return arrival?.mayReturn === true;
+}
+
+/** Returns the host that takes over if the host of the project is lost. */
+export function successorOf({ arrival, running, standby, version }: FailoverRecord): string | null {
+  return version === null || running.length === 0 ? null : (arrival?.from ?? standby);
+}
+
+/** Without its volumes, the project cannot run on the standby either. Its host may return before they do. */
+export function areMountable(deps: TakeoverDeps, { volumes }: FailoverRecord): boolean {
+  return volumes.every((name) => isMountable(deps, name));
+}
+
+function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean {
+  const volume = records.readableVolume(name);
+  // The start reports a volume that was removed.
+  if (volume === null) return true;
+  const host = storingNode(volume);
+  return !isHeldExclusively(volume) && (host === null || !isUnavailable(liveness, host));
+}
+
+/** Takes the project, unless its record has changed or its host is back. */
+export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
+  // Otherwise the project would not run on its own host either, when that returns.
+  if (!(await canRun(ctx, deps, known)))
+    throw new AppError(
+      'not_found',
+      `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`,
+    );
+  const absent = isOffered(known) ? [] : [keys.alive(known.node), keys.failoverPause(known.node)];
+  await transfer(ctx, deps, known, {
+    to: deps.node,
+    isDue: (now) => isOffered(now) === isOffered(known) && isTakeoverDue(deps, now),
+    if: absent.map((key) => ({ key, absent: true })),
+    cause: isOffered(known) ? 'cannot start it' : 'is unavailable',
+  });
+}
+
+/** Where a project goes, and under which conditions. */
+export interface Transfer {
+  readonly to: string;
+  readonly isDue: (now: FailoverRecord) => boolean;
+  readonly if: readonly Comparison[];
+  /** Follows "its host". */
+  readonly cause: string;
+  /** The project stays there even if it cannot start. */
+  readonly isFinal?: boolean;
+}
+
+/** Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition fails. */
+export async function transfer(
+  ctx: Ctx,
+  deps: TakeoverDeps,
+  known: FailoverRecord,
+  how: Transfer,
+): Promise<void> {
+  const { events, failovers, records } = deps;
+  const { name, node: from, version } = known;
+  const take = (now: FailoverRecord | null) =>
+    now?.node === from && now.version === version && how.isDue(now) ? takenBy(how, now) : now;
+  const attributes = { from: records.nodeName(from), to: records.nodeName(how.to) };
+  const after = await failovers.change(ctx, name, take, {
+    if: [...how.if, { key: keys.teardown, absent: true }],
+    then: [evictionFrom(known, attributes.to), { delete: keys.projectEviction(how.to, name) }],
+  });
+  if (after?.node !== how.to) return;
+  ctx.log.warn({ project: titleOf(name), ...attributes }, `a project fails over: its host ${how.cause}`);
+  events.note({ type: 'project', action: 'failover', actorId: name, attributes });
+  await failPoint('after failover is decided');
+}
+
+function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord): FailoverRecord {
+  return {
+    ...record,
+    node,
+    standby: null,
+    problems: [],
+    number: record.number + 1,
+    arrival: { from: record.node, state: 'starting', isFinal: isFinal || record.arrival !== undefined },
+  };
+}
+
+/** True if this host has the parcel, or still has the containers that should run. */
+async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
+  if (await hasParcel(deps, record)) return true;
+  const names = (await membersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
+  return record.running.every((name) => names.includes(name));
+}
+
+/** True if this host has received the version of the project that its record names. */
+export async function hasParcel(
+  { parcels }: TakeoverDeps,
+  { name, version }: FailoverRecord,
+): Promise<boolean> {
+  return version !== null && (await parcels.find({ name, version })) !== null;
+}

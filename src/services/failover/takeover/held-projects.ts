@@ -1,0 +1,144 @@
+/** Starts the containers that boot-hold.ts has held, if their project is still on this host. Also keeps the list for the next boot. */
+import { isDeepStrictEqual } from 'node:util';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { asObject } from '../../../lib/json.js';
+import { startContainers } from '../../projects/lifecycle.js';
+import type { SavedContainer } from '../../projects/manifest.js';
+import { saveContainer } from '../../projects/saved-container.js';
+import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { keys } from '../../../cluster/state/keys.js';
+import { titleOf } from '../records.js';
+import type { HeldContainer, HoldList } from './boot-hold.js';
+import type { TakeoverDeps } from './deps.js';
+import { evictionsOf, isEvicted } from './evictions.js';
+import { containersOf } from './old-host.js';
+import { isWaiting, startWithVolumes } from './starting.js';
+
+/** Knows which projects wait since the start of the engine. */
+export class HeldProjects {
+  readonly #deps: TakeoverDeps;
+  #list: HoldList | null = null;
+  /** Null until the list is loaded. */
+  #waiting: Set<string> | null = null;
+
+  constructor(deps: TakeoverDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call it first. Never rejects. */
+  async load(ctx: Ctx): Promise<void> {
+    const { bootHold, engineRun } = this.#deps;
+    this.#list = await bootHold.read().catch((err: unknown) => {
+      ctx.log.warn({ err }, 'cannot read which containers were held at boot');
+      return null;
+    });
+    this.#waiting = new Set(this.#list?.engineRun === engineRun() ? [] : this.#list?.projects);
+  }
+
+  names(): string[] {
+    return [...(this.#waiting ?? [])];
+  }
+
+  has(name: string): boolean {
+    return this.#waiting?.has(name) ?? true;
+  }
+
+  /** @throws `unavailable` until this host has a heartbeat, etcd and the engine answer, and the volumes of the project can be mounted */
+  async release(ctx: Ctx, name: string): Promise<void> {
+    const { bootHold, engine } = this.#deps;
+    const running = await this.#confirm(ctx, name).catch((cause: unknown) => {
+      const text = `it does not know whether another host has taken over (${AppError.from(cause).message}). If you know that none has, use "docker start"`;
+      throw new AppError('unavailable', text, { cause });
+    });
+    const held = this.#list ? await bootHold.held(this.#list, name) : [];
+    const members = await containersOf(ctx, this.#deps, name);
+    const asWanted = (one: SavedContainer) => ({
+      ...one,
+      wasRunning:
+        running?.includes(one.name) === true ||
+        held.some((state) => state.id === one.id && restarts(one, state)),
+    });
+    const warn = (err: unknown) => {
+      ctx.log.error(
+        { project: titleOf(name), err },
+        'cannot start a container after the start of the engine',
+      );
+    };
+    // These are no members: only their images have the label of the project.
+    for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
+      const stranger = await engine.inspect(ctx, 'containers', id);
+      if (stranger) await startContainers(ctx, engine, [asWanted(saveContainer(stranger))]).catch(warn);
+    }
+    // Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
+    if (running !== null)
+      await startWithVolumes(ctx, this.#deps, members.map(asWanted)).catch((err: unknown) => {
+        if (isWaiting(err)) throw err;
+        warn(err);
+      });
+    this.#waiting?.delete(name);
+  }
+
+  /** Returns the containers that ran. Returns null if the project is on another host, or its takeover starts it. */
+  async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
+    const { duplicate, engineInfo, failovers, node, records, state } = this.#deps;
+    await engineInfo(ctx);
+    // In this order: no standby can take the project from a host with a heartbeat.
+    const heartbeat = await state.get(ctx, keys.alive(node));
+    // A clone finds the heartbeat of its original.
+    if (heartbeat === null || !duplicate.isChecked || duplicate.host !== null)
+      throw new AppError('unavailable', 'this host has no heartbeat yet');
+    const record = await failovers.fetch(ctx, name);
+    if (await isEvicted(ctx, this.#deps, name)) return null;
+    if (record === null) return [];
+    if (record.node === node) return record.arrival ? null : record.running;
+    // A restore of this host or of the records leaves old containers without an eviction.
+    ctx.log.warn(
+      { project: titleOf(name), host: records.nodeName(record.node) },
+      'the plugin does not start a project that another host has now: remove its containers from this host',
+    );
+    return null;
+  }
+
+  /** True if `save` has something to do. It answers from memory. */
+  isOutdated(): boolean {
+    const { projects, engineRun } = this.#wanted();
+    if (this.#list === null) return projects.length > 0;
+    return (
+      projects.length === 0 ||
+      !isDeepStrictEqual([projects, engineRun], [this.#list.projects, this.#list.engineRun])
+    );
+  }
+
+  /** Writes the list for the next start of the engine. */
+  async save(ctx: Ctx): Promise<void> {
+    const wanted = this.#wanted();
+    // Only an engine that has loaded its containers answers. Before that, it may still restart the plugin.
+    const { dataRoot } = await this.#deps.engineInfo(ctx);
+    const list = wanted.projects.length === 0 ? null : { ...wanted, dataRoot };
+    await this.#deps.bootHold.save(list);
+    this.#list = list;
+  }
+
+  #wanted(): Omit<HoldList, 'dataRoot'> {
+    const { engineRun, failovers, node, sharesEngine } = this.#deps;
+    const own = failovers.all().filter((one) => canFailOverFrom(node, one));
+    const records = sharesEngine ? [...own, ...evictionsOf(this.#deps)] : [];
+    const waiting = this.names();
+    return {
+      projects: [...new Set([...waiting, ...records.map(({ name }) => name)])].toSorted(),
+      engineRun: waiting.length > 0 ? (this.#list?.engineRun ?? '') : engineRun(),
+    };
+  }
+}
+
+/** True if another host would take the project if this one were lost. */
+export function canFailOverFrom(node: string, record: FailoverRecord): boolean {
+  return record.node === node && (record.standby !== null || record.arrival !== undefined);
+}
+
+/** True if the engine would have started the container. */
+function restarts({ spec }: SavedContainer, held: HeldContainer): boolean {
+  const policy = asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'];
+  return policy === 'always' || (policy === 'unless-stopped' && !held.isManuallyStopped);
+}

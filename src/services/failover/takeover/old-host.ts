@@ -1,0 +1,72 @@
+/** What a host does about a project that has failed over to another one while it was unavailable. */
+import type { Ctx } from '../../../context.js';
+import { networksOf } from '../../../docker/container-spec.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { stopContainers } from '../../projects/lifecycle.js';
+import type { SavedContainer } from '../../projects/manifest.js';
+import { observeNetwork } from '../../projects/observation.js';
+import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
+import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
+import type { ProjectEviction } from '../../../cluster/state/failover-record.js';
+import { keys } from '../../../cluster/state/keys.js';
+import type { FailoverDeps } from '../deps.js';
+import { membersOf } from '../members.js';
+import { asksForFailover } from '../protection/observation.js';
+import { titleOf } from '../records.js';
+import { successorOf } from './decision.js';
+import type { TakeoverDeps } from './deps.js';
+import { isEvicted } from './evictions.js';
+
+/** Returns the containers that a project has on this host, each after those that it depends on. */
+export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): Promise<SavedContainer[]> {
+  return inDependencyOrder((await membersOf(ctx, deps, name)).map(saveContainer));
+}
+
+/**
+ * Stops the containers of a project that this host has lost. It removes them with their networks when the new host has started the
+ * project and has looked for a standby. Until then, they may be the only description of it.
+ */
+export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEviction): Promise<void> {
+  const { name, to } = eviction;
+  const { cache, engine, events, failovers, node, state } = deps;
+  if (!(await isEvicted(ctx, deps, name))) return;
+  const record = await failovers.fetch(ctx, name);
+  const containers = await evictedContainers(ctx, deps, eviction);
+  if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
+  if (record && successorOf(record) === node) return;
+  await removeWithNetworks(ctx, deps, name, containers);
+  const then = [{ delete: keys.projectEviction(node, name) }];
+  const result = await state.transact(ctx, { if: [], then });
+  if (result.ok) await cache.record(result.revision, then);
+  const attributes = { to };
+  ctx.log.warn(
+    { project: titleOf(name), ...attributes },
+    'removed the containers of a project that has failed over',
+  );
+  events.note({ type: 'project', action: 'failover-cleanup', actorId: name, attributes });
+}
+
+/** A newer project without the label only has the same name. One with the label may be an update on a host that was cut off. */
+async function evictedContainers(
+  ctx: Ctx,
+  deps: TakeoverDeps,
+  eviction: ProjectEviction,
+): Promise<SavedContainer[]> {
+  const members = await membersOf(ctx, deps, eviction.name);
+  const containers = inDependencyOrder(members.map(saveContainer));
+  const isRecorded = containers.some(({ id }) => eviction.containers?.includes(id) ?? true);
+  return isRecorded || members.some(asksForFailover) ? containers : [];
+}
+
+async function removeWithNetworks(
+  ctx: Ctx,
+  deps: TakeoverDeps,
+  name: string,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  for (const { id } of containers.toReversed()) await deps.engine.remove(ctx, 'containers', id);
+  await failPoint('after failover has removed old containers');
+  for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
+    for (const network of await observeNetwork(ctx, deps, key))
+      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
+}

@@ -1,0 +1,48 @@
+/** Starts the containers of a project, but only when its volumes are mounted. */
+import type { Ctx } from '../../../context.js';
+import { volumesOf } from '../../../docker/container-spec.js';
+import { isFailedMount } from '../../../docker/container-state.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { startContainers } from '../../projects/lifecycle.js';
+import type { SavedContainer } from '../../projects/manifest.js';
+import type { TakeoverDeps } from './deps.js';
+
+const MOUNT_ID = 'failover';
+
+/**
+ * Mounts the volumes side by side, and holds them until Docker has its own mounts. Docker publishes the ports of a container before it
+ * mounts. If the host loses power while that waits, Docker 20.10 keeps the ports allocated after the boot, and the container cannot start.
+ * @throws `unavailable` if a volume cannot be mounted; the engine's error
+ */
+export async function startWithVolumes(
+  ctx: Ctx,
+  { engine, records, volumes }: TakeoverDeps,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  const used = containers.flatMap(({ spec, wasRunning }) => (wasRunning ? volumesOf(spec) : []));
+  const names = [...new Set(used)].filter((name) => records.readableVolume(name) !== null);
+  const mounted: string[] = [];
+  const failures: string[] = [];
+  const mount = (name: string) =>
+    volumes.mount(ctx, name, MOUNT_ID).then(
+      () => mounted.push(name),
+      (reason: unknown) => failures.push(`cannot mount volume ${name}: ${AppError.from(reason).message}`),
+    );
+  await Promise.all(names.map(mount));
+  try {
+    const [failure] = failures.toSorted();
+    if (failure !== undefined) throw new AppError('unavailable', failure);
+    await startContainers(ctx, engine, containers);
+  } finally {
+    // The regular check of the volume repeats a release that fails.
+    await Promise.allSettled(mounted.map((name) => volumes.unmount(ctx, name, MOUNT_ID)));
+  }
+}
+
+/** True if a start has failed because of a volume, etcd or the engine. */
+export function isWaiting(reason: unknown): boolean {
+  return (
+    isFailedMount(AppError.from(reason).message) ||
+    hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded', 'canceled')
+  );
+}

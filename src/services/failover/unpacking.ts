@@ -1,0 +1,108 @@
+/** Creates a project on this host from the parcel that it has received as a standby. No step calls another host. */
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import type { SavedContainer } from '../projects/manifest.js';
+import { createContainers, createNetworks } from '../projects/replacement.js';
+import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
+import type { Parcel } from '../projects/sending/parcel.js';
+import { syncCopies } from '../projects/sending/routes.js';
+import { hasFixedAddress } from '../projects/sending/subnets.js';
+import { introduceVolumes } from '../projects/sending/volume-labels.js';
+import type { FailoverRecord } from '../../cluster/state/failover-record.js';
+import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
+import type { FailoverDeps } from './deps.js';
+import type { StandbyParcel } from './parcels.js';
+import { titleOf } from './records.js';
+
+/** Projects that arrive together can share files and directories. The second one must not replace what the first one has mounted. */
+const fileTurns = new KeyedMutex();
+
+/**
+ * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
+ * containers for `startContainers`: those that should run have `wasRunning`.
+ * @throws `not_found` if the parcel or a volume is missing; `conflict` if the engine refuses
+ */
+export async function unpackReceived(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  { name, version, running }: Pick<FailoverRecord, 'name' | 'version' | 'running'>,
+): Promise<SavedContainer[]> {
+  const { engine } = deps;
+  const received = await deps.parcels.get({ name, version: version ?? '' });
+  const parcel = await sparingNewerTags(ctx, engine, received.parcel);
+  await requireVolumes(ctx, deps, parcel);
+  await fileTurns.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
+  await introduceVolumes(ctx, deps, deps.node, parcel);
+  await reserveFixedSubnets(ctx, deps, name);
+  await createNetworks(ctx, deps, parcel.networks);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
+  return parcel.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
+}
+
+/**
+ * First creates the networks of the other projects of the same host that need their subnets. The engine could otherwise give one of
+ * these to a network of this project.
+ */
+async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): Promise<void> {
+  const { failovers, node, parcels } = deps;
+  const from = failovers.get(own)?.arrival?.from;
+  const arrives = (record: FailoverRecord) =>
+    record.arrival ? record.node === node : record.node === from && record.standby === node;
+  for (const { name, running, version } of failovers.all().filter(arrives)) {
+    if (name === own || version === null || running.length === 0) continue;
+    const received = await parcels.find({ name, version });
+    // That project reports its own failures.
+    if (received && hasFixedAddress(received.parcel))
+      await createNetworks(ctx, deps, received.parcel.networks).catch(() => undefined);
+  }
+}
+
+/** The engine would create an empty volume in place of a missing one. */
+async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: Parcel): Promise<void> {
+  for (const { name, id } of volumes)
+    if (id !== null && (await records.fetch(ctx, name))?.id !== id)
+      throw new AppError(
+        'not_found',
+        `volume ${name} was removed: check "docker openebs volume ls --deleted"`,
+      );
+}
+
+/** Overwrites only what the project itself has left on this host: anything else may belong to something else. */
+async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel): Promise<void> {
+  const placed = new Set(received.placed);
+  for (const file of received.files.filter(({ path }) => !placed.has(path)))
+    if (await mustPlace(ctx, deps, received, file)) placed.add(file.path);
+  if (placed.size > (received.placed?.length ?? 0))
+    await deps.parcels.save({ ...received, placed: [...placed] });
+  for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
+    await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
+  await syncCopies(ctx, deps, [...placed]);
+  // From now on, a difference is the repair of a user, which the next try must keep.
+  if (placed.size > 0) await deps.parcels.save({ ...received, placed: [] });
+}
+
+async function mustPlace(
+  ctx: Ctx,
+  { hosts, node, parcels }: FailoverDeps,
+  { name, placed }: StandbyParcel,
+  { path, base64 }: StandbyParcel['files'][number],
+): Promise<boolean> {
+  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
+  const archive = Buffer.from(base64, 'base64');
+  const names = namesIn(archive);
+  if (names.length === 0) return false;
+  const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
+    if (hasCode(reason, 'conflict')) return null;
+    throw reason;
+  });
+  if (present && digestOf(present) === digestOf(archive)) return false;
+  // Another project has created the directory for its own files. After the first try, a user may have deleted the others.
+  if (present && placed === undefined && isPartOf(present, archive)) return true;
+  if (present && isReplaceable(present, (await parcels.formerFiles(name))[path], names)) return true;
+  ctx.log.warn(
+    { project: titleOf(name), path },
+    'this host keeps its own version of a file of the project: check it before you run Compose',
+  );
+  return false;
+}

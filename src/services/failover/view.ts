@@ -1,0 +1,76 @@
+/** Shows the records of all hosts to users. */
+import type { FailoverRecord } from '../../cluster/state/failover-record.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import type { FailoverDeps } from './deps.js';
+import { containerNameOf } from './records.js';
+
+/** A project or a single container that has asked for failover. Hosts have their names. */
+export interface FailoverView {
+  readonly name: string;
+  readonly kind: 'project' | 'container';
+  readonly host: string;
+  /**
+   * - `protected`: its standby has all that it needs.
+   * - `preparing`: its host is choosing a standby, or sending images.
+   * - `unprotected`: it cannot fail over now.
+   * - `stopped`: none of its containers should run.
+   * - `starting`, `failed`: `host` has taken it over, and it does not run there yet.
+   */
+  readonly state: 'protected' | 'preparing' | 'unprotected' | 'stopped' | 'starting' | 'failed';
+  readonly standby: string | null;
+  /** Why it is unprotected or does not start, with the remedies. */
+  readonly problems: readonly string[];
+  readonly failovers: number;
+}
+
+type Deps = Pick<FailoverDeps, 'failovers' | 'liveness' | 'records'>;
+
+/** Answers from the cache, also without etcd. */
+export function listFailovers(deps: Deps): FailoverView[] {
+  const nameOf = deps.records.nodeNames();
+  // Nothing will ever change the record of a removed host that had no standby.
+  const isCurrent = ({ node, running, version }: FailoverRecord) =>
+    deps.records.isOfCluster(node) || (version !== null && running.length > 0);
+  const all = deps.failovers
+    .all()
+    .filter(isCurrent)
+    .toSorted((one, other) => one.name.localeCompare(other.name));
+  return all.flatMap((record) => {
+    const container = containerNameOf(record.name);
+    const view: FailoverView = {
+      name: container ?? record.name,
+      kind: container === null ? 'project' : 'container',
+      host: nameOf(record.node),
+      standby: record.standby === null ? null : nameOf(record.standby),
+      failovers: record.number,
+      ...stateOf(deps, record),
+    };
+    const problems = [`host ${view.host} runs one with the same name: rename one of them`];
+    const namesakes = record.namesakes
+      .filter((node) => deps.records.isOfCluster(node))
+      .map((node): FailoverView => ({
+        ...view,
+        host: nameOf(node),
+        standby: null,
+        state: 'unprotected',
+        problems,
+        failovers: 0,
+      }));
+    return [view, ...namesakes];
+  });
+}
+
+function stateOf(
+  { liveness, records }: Deps,
+  record: FailoverRecord,
+): Pick<FailoverView, 'state' | 'problems'> {
+  const { arrival, node, problems, running, standby, version } = record;
+  if (arrival) return { state: arrival.state, problems: [arrival.problem ?? []].flat() };
+  if (running.length === 0) return { state: 'stopped', problems: [] };
+  if (problems.length > 0) return { state: 'unprotected', problems };
+  const isReady = standby !== null && version !== null;
+  const needed = isReady ? standby : node;
+  if (isUnavailable(liveness, needed))
+    return { state: 'unprotected', problems: [`host ${records.nodeName(needed)} is unavailable`] };
+  return { state: isReady ? 'protected' : 'preparing', problems: [] };
+}

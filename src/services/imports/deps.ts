@@ -1,0 +1,22 @@
+/** What imports need from the rest of the plugin. */
+import type { DockerVolumes } from '../../docker/docker-volumes.js';
+import type { Engine } from '../../docker/engine.js';
+import type { ProjectEngine } from '../../docker/project-engine.js';
+import type { Operations } from '../../operations/operations.js';
+import type { Fillings } from '../snapshots/filling/fillings.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import type { Directories } from './directories.js';
+
+/** The parts that all files of this folder use. */
+export interface ImportDeps extends Pick<
+  VolumeDeps,
+  'node' | 'records' | 'defaults' | 'paths' | 'store' | 'trash'
+> {
+  readonly engine: ProjectEngine;
+  readonly containers: Pick<Engine, 'containers'>;
+  readonly dockerVolumes: DockerVolumes;
+  readonly fillings: Fillings;
+  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  /** Takes the ID of an import. */
+  readonly directoriesOf: (operation: string) => Directories;
+}

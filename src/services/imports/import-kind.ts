@@ -1,0 +1,325 @@
+/**
+ * The operation that turns local volumes or a directory into volumes of the plugin. It runs on the host that has the files.
+ *
+ * Docker has one name space for all drivers, and cannot rename a volume. So the new volume gets its final name at once, and the local
+ * one hides it. In the end the directory of the local volume moves into another one, and Docker removes the empty rest.
+ *
+ * INVARIANTS
+ * - No file of the original is ever changed or deleted. Its directory is renamed, in one atomic step.
+ * - The name is never free, so Docker never creates an empty volume for it.
+ * - Without its directory, no container can start with the local volume. The last comparison comes after that, so no write is lost.
+ * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it was.
+ * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. No prune takes it while a job reads it.
+ * - If somebody has removed the original meanwhile, a failure keeps the copy.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { formatSize, parseSize } from '../../lib/size.js';
+import { few, quote } from '../../lib/text.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { Filling } from '../snapshots/filling/fillings.js';
+import { rejectUnlessRoom } from '../snapshots/filling/space.js';
+import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
+import type { ImportDeps } from './deps.js';
+import type { Copying, Directories, Equality } from './directories.js';
+import { keptDirectoryOf, type Original, Originals } from './originals.js';
+import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
+import { finalErrorOf, findUsers, ImportUsers } from './users.js';
+
+/** The name of this kind of operation. */
+export const IMPORT = 'import';
+
+const checkpointShape = z.object({
+  /** For each source, the `identity` of its directory. */
+  identities: z.array(z.string()).default([]),
+  /** For each source, what its files take, and the option `size`. */
+  sizes: z.array(z.object({ bytes: z.number(), option: z.string() })).default([]),
+  /**
+   * copied: each new volume has had all files once. renaming: originals may be aside. replacing: containers and local volumes may be
+   * gone.
+   */
+  phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
+  /** What the user must check after the import. */
+  doubts: z.array(z.string()).default([]),
+});
+
+type Checkpoint = z.infer<typeof checkpointShape>;
+
+/** Returns the kind of operation. */
+export function importKind(deps: ImportDeps): OperationKind<ImportPlan> {
+  const of = (operation: RunningOperation<ImportPlan>) => new Import(deps, operation);
+  return {
+    name: IMPORT,
+    parameters: planShape,
+    steps: [
+      { name: 'measuring the files', run: (ctx, operation) => of(operation).measure(ctx) },
+      { name: 'creating the volumes', run: (ctx, operation) => of(operation).create(ctx) },
+      { name: 'copying the files', run: (ctx, operation) => of(operation).copy(ctx) },
+      { name: 'comparing the files', run: (ctx, operation) => of(operation).compare(ctx) },
+      { name: 'setting the originals aside', run: (ctx, operation) => of(operation).setAside(ctx) },
+      {
+        name: 'replacing the volumes',
+        isPointOfNoReturn: true,
+        run: (ctx, operation) => of(operation).replace(ctx).catch(keepTrying),
+      },
+      { name: 'finishing', run: (ctx, operation) => of(operation).finish(ctx) },
+    ],
+    undo: (ctx, operation) => of(operation).undo(ctx),
+  };
+}
+
+/** Stopped or removed containers come back only if the import goes on. */
+function keepTrying(cause: unknown): never {
+  throw new AppError('unavailable', `${AppError.from(cause).message}. The import keeps trying`, { cause });
+}
+
+/** The steps of one import. */
+class Import {
+  readonly #deps: ImportDeps;
+  readonly #operation: RunningOperation<ImportPlan>;
+  readonly #sources: readonly Source[];
+  readonly #directories: Directories;
+  readonly #originals: Originals;
+  readonly #users: ImportUsers;
+
+  constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan>) {
+    this.#deps = deps;
+    this.#operation = operation;
+    this.#sources = operation.parameters.sources;
+    this.#directories = deps.directoriesOf(operation.id);
+    this.#originals = new Originals(deps, operation.id);
+    this.#users = new ImportUsers(deps, operation.parameters, operation.id);
+  }
+
+  async measure(ctx: Ctx): Promise<void> {
+    // This comes first, because the host may restart during the long measurement.
+    if (this.#checkpoint().identities.length === 0) await this.#identify(ctx);
+    const given = this.#operation.parameters.options['size'];
+    const sizes: Checkpoint['sizes'] = [];
+    for (const { name, directory } of this.#sources) {
+      const usage = await this.#directories.measure(ctx, directory);
+      sizes.push({
+        bytes: usage.bytes,
+        option: chooseSize(name, usage, given, this.#deps.defaults.sizeBytes),
+      });
+    }
+    await this.#save(ctx, { sizes });
+  }
+
+  async create(ctx: Ctx): Promise<void> {
+    for (const source of this.#sources) {
+      const options = { ...this.#operation.parameters.options, size: this.#sizeOf(source).option };
+      await this.#deps.fillings.create(ctx, this.#fillingOf(source), { options });
+    }
+    const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
+    await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
+    for (const { name, bytes } of needs) {
+      const volume = await this.#deps.records.fetch(ctx, name);
+      if (volume !== null) await checkScheduleOfNewVolume(this.#deps.store.snapshots, volume, bytes);
+    }
+  }
+
+  /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */
+  async copy(ctx: Ctx): Promise<void> {
+    for (const source of this.#sources) await this.#copy(ctx, source, source.directory, 'times');
+    await this.#save(ctx, { phase: 'copied' });
+  }
+
+  async compare(ctx: Ctx): Promise<void> {
+    const hasWriters = (await findUsers(ctx, this.#deps, this.#operation.parameters)).some(
+      ({ wasRunning }) => wasRunning,
+    );
+    await this.#users.stop(ctx);
+    for (const source of this.#sources) {
+      if (hasWriters) await this.#copy(ctx, source, source.directory, 'times');
+      await this.#makeEqual(ctx, source, source.directory);
+    }
+  }
+
+  async setAside(ctx: Ctx): Promise<void> {
+    const locals = this.#sources.filter(({ local }) => local !== undefined);
+    await this.#users.stop(ctx);
+    for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
+    await this.#save(ctx, { phase: 'renaming' });
+    for (const source of locals) await this.#originals.setAside(ctx, this.#originalOf(source));
+    // A container that has started just before the rename still has the directory.
+    await this.#users.stop(ctx);
+    for (const source of locals) await this.#catchUp(ctx, source);
+  }
+
+  async replace(ctx: Ctx): Promise<void> {
+    const { fillings } = this.#deps;
+    await this.#save(ctx, { phase: 'replacing' });
+    await this.#users.remove(ctx);
+    for (const source of this.#sources) await this.#replaceLocal(ctx, source);
+    const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
+    // Otherwise a power failure could bring the local volume back, and it would hide the new one.
+    if (directory !== undefined) await this.#directories.syncVolumes(ctx, directory);
+    for (const source of this.#sources) await fillings.complete(ctx, this.#fillingOf(source));
+  }
+
+  async finish(ctx: Ctx): Promise<void> {
+    const results: string[] = [];
+    for (const source of this.#sources) {
+      const size = formatSize(parseSize(this.#sizeOf(source).option) ?? 0);
+      const original = await this.#describeOriginal(ctx, source);
+      results.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
+    }
+    const namesakes = (await this.#originals.namesakes(ctx)).map(
+      ({ name }) => `the local volume ${name} has what containers wrote while the plugin was down`,
+    );
+    await this.#operation.remark(ctx, [...results, ...namesakes, ...this.#checkpoint().doubts].join('; '));
+    await this.#users.createAndStart(ctx);
+  }
+
+  async undo(ctx: Ctx): Promise<void> {
+    const { phase } = this.#checkpoint();
+    if (phase === 'replacing') return;
+    const orphans: string[] = [];
+    const notBack: unknown[] = [];
+    const notFreed: unknown[] = [];
+    for (const source of this.#sources) {
+      const isBack = await this.#putBack(ctx, source).catch((reason: unknown) => void notBack.push(reason));
+      if (isBack === undefined) continue;
+      if (!isBack) orphans.push(source.name);
+      // The copies go before the containers start: on a full disk, nothing works before that.
+      const ending = this.#deps.fillings[isBack ? 'abandon' : 'complete'](ctx, this.#fillingOf(source));
+      await ending.catch((reason: unknown) => notFreed.push(reason));
+    }
+    // The containers need their originals, and nobody else would start them later.
+    if (notBack.length > 0) keepTrying(notBack[0]);
+    const problems = [...notFreed];
+    await this.#users.resume(ctx).catch((reason: unknown) => problems.push(reason));
+    const remarks = problems.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
+    await this.#operation.remark(ctx, [...describeOrphans(orphans), ...remarks].join('; '));
+  }
+
+  /** Returns false if the original is gone. */
+  async #putBack(ctx: Ctx, source: Source): Promise<boolean> {
+    const { phase } = this.#checkpoint();
+    if (phase === 'copying') return true;
+    return this.#originals.putBack(ctx, this.#originalOf(source), phase === 'renaming');
+  }
+
+  async #identify(ctx: Ctx): Promise<void> {
+    const identities: string[] = [];
+    for (const { directory, local, name } of this.#sources) {
+      const found = await this.#directories.look(ctx, directory);
+      if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
+      // The removal of the original would delete their files, and a plain bind hides them from containers.
+      if (local !== undefined && found.mounts.length > 0) {
+        const mounts = few(found.mounts.map((one) => quote(`${directory}/${one}`, 200)));
+        const text = `the local volume ${name} has other file systems in it: unmount ${mounts}, or import the directory under a new name with --from`;
+        throw new AppError('conflict', text);
+      }
+      identities.push(found.identity);
+    }
+    await this.#save(ctx, { identities });
+  }
+
+  async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
+    if (source.keptAs === undefined) return `is kept in ${source.directory}`;
+    const isKept = await this.#originals.isKept(ctx, source);
+    return isKept ? `is kept in the local volume ${source.keptAs}` : 'was removed meanwhile';
+  }
+
+  async #copy(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<void> {
+    const { bytes, option } = this.#sizeOf(source);
+    const progress = (share: number) => {
+      this.#operation.reportProgress(Math.round(share * bytes), bytes);
+    };
+    const copy = (pair: Copying) => this.#directories.copy(ctx, pair, equality, progress);
+    await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
+      if (!hasCode(cause, 'no_space')) throw cause;
+      const text =
+        `${cause.message} into volume ${source.name} (${formatSize(parseSize(option) ?? 0)}): choose a larger -o size, ` +
+        'or free space in its pool ("docker openebs pool ls")';
+      throw new AppError('no_space', text, { cause });
+    });
+  }
+
+  #findDifference(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<string | null> {
+    return this.#withBoth(ctx, source, from, (pair) => this.#directories.compare(ctx, pair, equality));
+  }
+
+  /** Gives `work` the original, which is in `directory` now, and the mounted copy. */
+  #withBoth<Result>(
+    ctx: Ctx,
+    source: Source,
+    directory: string,
+    work: (pair: Copying) => Promise<Result>,
+  ): Promise<Result> {
+    return this.#deps.fillings.write(ctx, this.#fillingOf(source), (to) =>
+      this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),
+    );
+  }
+
+  /** A file can differ although its size and time are right: after a power failure, or if a program has written through a mapping. */
+  async #makeEqual(ctx: Ctx, source: Source, from: string): Promise<void> {
+    if ((await this.#findDifference(ctx, source, from, 'contents')) === null) return;
+    await this.#copy(ctx, source, from, 'contents');
+    const file = await this.#findDifference(ctx, source, from, 'contents');
+    if (file === null) return;
+    const text = `${quote(file, 200)} in ${source.directory} still differs from its copy: stop the programs that write there, and repeat the command`;
+    throw new AppError('conflict', text);
+  }
+
+  /** Copies what was written since the comparison. */
+  async #catchUp(ctx: Ctx, source: Source): Promise<void> {
+    const from = keptDirectoryOf(source);
+    if ((await this.#findDifference(ctx, source, from, 'times')) !== null)
+      await this.#makeEqual(ctx, source, from);
+  }
+
+  async #replaceLocal(ctx: Ctx, source: Source): Promise<void> {
+    const { name, local, keptAs } = source;
+    if (local === undefined) return;
+    if (keptAs === undefined && (await this.#originals.isLocal(ctx, name)))
+      await this.#catchUpIfPossible(ctx, source);
+    await this.#originals.removeLocal(ctx, name);
+    // Compose 1 refuses a volume with other options than its file has, so Docker learns none.
+    await this.#deps.dockerVolumes.register(ctx, name, { labels: local.labels, options: {} });
+  }
+
+  /** A bound directory was open for writers until now. The containers are gone, so a failure must not hold the import up. */
+  async #catchUpIfPossible(ctx: Ctx, source: Source): Promise<void> {
+    try {
+      await this.#catchUp(ctx, source);
+    } catch (reason) {
+      ctx.log.warn({ volume: source.name, err: finalErrorOf(ctx, reason) }, 'cannot copy the last changes');
+      const doubt = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
+      await this.#save(ctx, { doubts: [...new Set([...this.#checkpoint().doubts, doubt])] });
+    }
+  }
+
+  #originalOf(source: Source): Original {
+    return { ...source, identity: this.#checkpoint().identities[this.#sources.indexOf(source)] ?? '' };
+  }
+
+  #fillingOf({ name }: Source): Filling {
+    return { operation: this.#operation.id, kind: IMPORT, volume: name };
+  }
+
+  #sizeOf(source: Source): Checkpoint['sizes'][number] {
+    const size = this.#checkpoint().sizes[this.#sources.indexOf(source)];
+    if (size === undefined) throw new AppError('internal', `the import has not measured ${source.directory}`);
+    return size;
+  }
+
+  #checkpoint(): Checkpoint {
+    return checkpointShape.parse(this.#operation.checkpoint() ?? {});
+  }
+
+  #save(ctx: Ctx, changes: Partial<Checkpoint>): Promise<void> {
+    return this.#operation.saveCheckpoint(ctx, { ...this.#checkpoint(), ...changes });
+  }
+}
+
+function describeOrphans(names: readonly string[]): string[] {
+  if (names.length === 0) return [];
+  return [
+    `the original of ${few(names)} was removed meanwhile, so its copy stays: check its files. ` +
+      'If a local volume hides it, "docker openebs status" shows what to do',
+  ];
+}

@@ -1,0 +1,180 @@
+/**
+ * Moves the directories of local volumes aside and back, and removes the empty rest.
+ *
+ * Between two jobs, somebody can remove the volume with an original. Nothing here takes another directory for the original, and none
+ * of its files is ever deleted.
+ */
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import type { ListedVolume } from '../../docker/docker-volumes.js';
+import { AppError, hasCode } from '../../errors.js';
+import { labelsOf } from '../../lib/container-labels.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { ImportDeps } from './deps.js';
+import type { Directories, Origin } from './directories.js';
+import { freeName, type Source } from './plan.js';
+
+/** A volume that keeps an original has the ID of its import in this label. */
+const KEPT_LABEL = 'openebs.import';
+/** The same for one that keeps the files of a namesake, which Docker has created while the plugin did not answer. */
+const NAMESAKE_LABEL = 'openebs.import.namesake';
+/** No prune removes a local volume that has options. This one means "no quota", so it changes nothing else. */
+const NEVER_PRUNED = { size: '0' };
+
+/** A source, and which directory it was when its import began. */
+export interface Original extends Source {
+  readonly identity: string;
+}
+
+/** Returns where the files of a source are once they are set aside. */
+export function keptDirectoryOf({ directory, keptAs }: Source): string {
+  return keptAs === undefined ? directory : directoryOfVolume(keptAs, directory);
+}
+
+/** Docker keeps the files of a local volume in `volumes/NAME/_data`. */
+function directoryOfVolume(name: string, directoryOfAnother: string): string {
+  return path.join(directoryOfAnother, '../..', name, path.basename(directoryOfAnother));
+}
+
+/** The originals of one import. Each method can be repeated. */
+export class Originals {
+  readonly #deps: Pick<ImportDeps, 'dockerVolumes' | 'engine'>;
+  readonly #directories: Directories;
+  readonly #operation: string;
+
+  /** @param operation the ID of the import */
+  constructor(deps: ImportDeps, operation: string) {
+    this.#deps = deps;
+    this.#directories = deps.directoriesOf(operation);
+    this.#operation = operation;
+  }
+
+  /**
+   * Lets `work` copy or compare the original, which is in `directory` now.
+   * @throws `not_found` if it is gone
+   */
+  async read<Result>(
+    ctx: Ctx,
+    original: Original,
+    directory: string,
+    work: (from: Origin) => Promise<Result>,
+  ): Promise<Result> {
+    const { identity, keptAs, name } = original;
+    const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
+    // For a job, Docker would create a volume that is missing.
+    if (
+      volume !== undefined &&
+      (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.['Driver'] !== 'local'
+    )
+      throw goneError(original);
+    return work({ directory, identity, volume }).catch((reason: unknown) => {
+      throw hasCode(reason, 'not_found') ? goneError(original) : reason;
+    });
+  }
+
+  /** True if the volume for the original exists. Unlike the list of volumes, an inspection waits for a removal that has begun. */
+  async isKept(ctx: Ctx, { keptAs }: Source): Promise<boolean> {
+    const kept = keptAs === undefined ? null : await this.#deps.engine.inspect(ctx, 'volumes', keptAs);
+    return kept?.['Driver'] === 'local' && labelsOf(kept)[KEPT_LABEL] === this.#operation;
+  }
+
+  /** Creates the volume for the original. It has none of its labels, so that `compose down -v` leaves it. */
+  async prepare(ctx: Ctx, original: Original): Promise<void> {
+    const { keptAs, directory } = original;
+    if (keptAs === undefined || (await this.#find(ctx, keptAs)) !== undefined) return;
+    if (!(await this.#isAt(ctx, original, directory))) throw goneError(original);
+    await this.#create(ctx, keptAs, KEPT_LABEL);
+    await failPoint('after import has created a volume for the original');
+  }
+
+  /** Moves the directory into that volume. */
+  async setAside(ctx: Ctx, original: Original): Promise<void> {
+    const { keptAs, directory: from } = original;
+    if (keptAs === undefined) return;
+    if (!(await this.isKept(ctx, original)))
+      throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
+    await this.#directories.setAside(ctx, { from, to: keptDirectoryOf(original) });
+    await failPoint('after import has set the original aside');
+  }
+
+  /**
+   * Undoes `prepare` and `setAside`. Returns false if the local volume or its files are gone.
+   * @param mayHaveMoved false if `setAside` was never called
+   */
+  async putBack(ctx: Ctx, original: Original, mayHaveMoved: boolean): Promise<boolean> {
+    const { name, keptAs, directory: from } = original;
+    if (keptAs === undefined) return true;
+    if (!(await this.isLocal(ctx, name))) return false;
+    if (!(await this.isKept(ctx, original))) {
+      const isThere = this.#isAt(ctx, original, from);
+      // No job starts on a full disk, and only the end of the import frees its space.
+      return mayHaveMoved ? isThere : isThere.catch(() => true);
+    }
+    if (!(await this.#directories.putBack(ctx, { from, to: keptDirectoryOf(original) }))) return false;
+    await failPoint('after import has put the original back');
+    await this.#deps.engine.remove(ctx, 'volumes', keptAs);
+    return true;
+  }
+
+  /** True if the name means a local volume. After the removal of that, it means the new volume. */
+  async isLocal(ctx: Ctx, name: string): Promise<boolean> {
+    return (await this.#find(ctx, name))?.driver === 'local';
+  }
+
+  /** Removes the local volume with the name. Docker deletes its files with it, so a namesake that has some is set aside first. */
+  async removeLocal(ctx: Ctx, name: string): Promise<void> {
+    const volume = await this.#find(ctx, name);
+    if (volume?.driver !== 'local') return;
+    const from = volume.directory;
+    if (volume.options['device'] === undefined && (await this.#hasFiles(ctx, from))) {
+      const to = directoryOfVolume(await this.#volumeForNamesake(ctx, name), from);
+      await this.#directories.setAside(ctx, { from, to });
+    }
+    await this.#deps.engine.remove(ctx, 'volumes', name);
+    await failPoint('after import has removed the local volume');
+  }
+
+  /** Lists the volumes in which `removeLocal` has kept files. */
+  async namesakes(ctx: Ctx): Promise<ListedVolume[]> {
+    const all = await this.#deps.dockerVolumes.list(ctx);
+    return all.filter(({ labels }) => labels[NAMESAKE_LABEL] === this.#operation);
+  }
+
+  /** Returns the name of an empty volume. An earlier attempt may have left one. */
+  async #volumeForNamesake(ctx: Ctx, name: string): Promise<string> {
+    for (const left of await this.namesakes(ctx))
+      if (!(await this.#hasFiles(ctx, left.directory))) return left.name;
+    const fresh = freeName(name, 'meanwhile', await this.#deps.dockerVolumes.list(ctx));
+    await this.#create(ctx, fresh, NAMESAKE_LABEL);
+    return fresh;
+  }
+
+  #create(ctx: Ctx, name: string, label: string): Promise<void> {
+    const Labels = { [label]: this.#operation };
+    return this.#deps.engine.create(ctx, 'volumes', name, {
+      Driver: 'local',
+      DriverOpts: NEVER_PRUNED,
+      Labels,
+    });
+  }
+
+  async #isAt(ctx: Ctx, { identity }: Original, directory: string): Promise<boolean> {
+    return (await this.#directories.look(ctx, directory))?.identity === identity;
+  }
+
+  async #hasFiles(ctx: Ctx, directory: string): Promise<boolean> {
+    return (await this.#directories.look(ctx, directory))?.isEmpty === false;
+  }
+
+  async #find(ctx: Ctx, name: string): Promise<ListedVolume | undefined> {
+    return (await this.#deps.dockerVolumes.list(ctx)).find((one) => one.name === name);
+  }
+}
+
+function goneError({ directory, keptAs, name }: Source): AppError {
+  const text =
+    keptAs === undefined
+      ? `${directory} is no longer the directory that the import began with: mount its file system again, also those below it, and repeat the command`
+      : `the files of the local volume ${name} were removed during the import, for example by a prune`;
+  return new AppError('not_found', text);
+}

@@ -1,0 +1,130 @@
+/** Decides what an import does, from the request and from Docker's volumes. Pure functions. */
+import path from 'node:path';
+import { z } from 'zod';
+import type { ListedVolume } from '../../docker/docker-volumes.js';
+import { AppError } from '../../errors.js';
+import { placementOptions } from '../../lib/placement.js';
+import { formatSize, parseSize } from '../../lib/size.js';
+import { quote } from '../../lib/text.js';
+import { HASH_LABEL } from '../projects/saved-container.js';
+import { directoryOptions } from '../../config/volume-options/options.js';
+import type { DirectoryUsage } from './directories.js';
+
+const texts = z.record(z.string(), z.string());
+
+const sourceShape = z.object({
+  /** Of the new volume. */
+  name: z.string(),
+  /** Where the files are on the host. */
+  directory: z.string(),
+  /** Set if a local volume has the name. `directory` is Docker's own for it, which has no files if it is bound to another. */
+  local: z.object({ labels: texts, directory: z.string() }).optional(),
+  /** The local volume that gets the directory. Missing if that is the user's own, and stays where it is. */
+  keptAs: z.string().optional(),
+});
+
+/** Where the files of one new volume come from. */
+export type Source = z.infer<typeof sourceShape>;
+
+/** Checks an `ImportPlan`. */
+export const planShape = z.object({
+  sources: z.array(sourceShape),
+  /** The texts of `-o`, for each new volume. */
+  options: texts,
+  /** The Compose project whose containers may be created again. */
+  project: z.string().optional(),
+  /** Service -> where Compose has copied secrets and configs into its containers. */
+  copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
+  /** Any container may be created again. */
+  recreate: z.boolean(),
+});
+
+/** The parameters of an import. */
+export type ImportPlan = z.infer<typeof planShape>;
+
+/** With the first, Compose would offer to delete the volume after an edit of its file. With the second, any prune would. */
+const DROPPED_LABELS = [HASH_LABEL, 'com.docker.volume.anonymous'];
+const GIB = 2 ** 30;
+/** By default, ext4 has one inode for this many bytes. */
+const BYTES_PER_FILE = 16_384;
+/** rsync writes a changed file beside its first copy, and the file system needs room for itself. */
+const ROOM_FACTOR = 2.5;
+const LONGEST_NAME = 240;
+
+/**
+ * Checks that the options fit an import.
+ * @throws `invalid_argument`
+ */
+export function rejectUnfitOptions(options: Readonly<Record<string, string>>): void {
+  const reject = (names: readonly string[], why: string) => {
+    const given = names.find((name) => Object.hasOwn(options, name));
+    if (given !== undefined) throw new AppError('invalid_argument', `leave the option ${given} out: ${why}`);
+  };
+  reject(directoryOptions, 'an import keeps the owner and the permissions of the original');
+  reject(
+    placementOptions,
+    'an import stores the volume on this host. "docker openebs volume move" can move it afterwards',
+  );
+}
+
+/**
+ * Plans the import of a directory.
+ * @throws `invalid_argument`; `conflict` if Docker has a volume with the name
+ */
+export function directorySource(name: string, directory: string, all: readonly ListedVolume[]): Source {
+  if (!path.isAbsolute(directory))
+    throw new AppError('invalid_argument', `${quote(directory)} is not an absolute path`);
+  if (all.some((one) => one.name === name))
+    throw new AppError('conflict', `volume ${name} already exists: choose another name`);
+  return { name, directory: path.resolve(directory) };
+}
+
+/**
+ * Plans the import of a local volume.
+ * @throws `conflict` if Docker mounts it from elsewhere, such as an NFS server
+ */
+export function localSource(volume: ListedVolume, all: readonly ListedVolume[]): Source {
+  const { name, directory, options } = volume;
+  const labels = Object.entries(volume.labels).filter(([label]) => !DROPPED_LABELS.includes(label));
+  const local = { labels: Object.fromEntries(labels), directory };
+  const { device, type = '' } = options;
+  if (device === undefined) return { name, directory, local, keptAs: freeName(name, 'original', all) };
+  const bound = boundDirectoryOf(volume);
+  if (bound !== undefined) return { name, directory: bound, local };
+  throw new AppError(
+    'conflict',
+    `volume ${name} is a mount of the type ${quote(type)}: mount that on this host, and import the directory with --from`,
+  );
+}
+
+/** Returns the directory of the host to which a local volume is bound, if it is. */
+export function boundDirectoryOf({ options: { device, o = '' } }: ListedVolume): string | undefined {
+  const isBound = o.split(',').some((option) => option === 'bind' || option === 'rbind');
+  return isBound && device !== undefined ? path.resolve('/', device) : undefined;
+}
+
+/** Returns the name with a suffix, and with a number if Docker has such a volume already. */
+export function freeName(name: string, suffix: string, all: readonly ListedVolume[]): string {
+  const taken = new Set(all.map((one) => one.name));
+  const first = `${name.slice(0, LONGEST_NAME)}-${suffix}`;
+  let kept = first;
+  for (let number = 2; taken.has(kept); number += 1) kept = `${first}-${String(number)}`;
+  return kept;
+}
+
+/**
+ * Returns the option `size`: the user's, or whole GiB with room for two copies of the files, and at least the default.
+ * @throws `invalid_argument` if the user's is too small for the files
+ */
+export function chooseSize(
+  name: string,
+  { bytes, files }: DirectoryUsage,
+  given: string | undefined,
+  defaultBytes: number,
+): string {
+  const roomy = Math.ceil(Math.max(ROOM_FACTOR * bytes, 2 * files * BYTES_PER_FILE) / GIB) * GIB;
+  if (given === undefined) return String(Math.max(roomy, defaultBytes));
+  if ((parseSize(given) ?? 0) > bytes) return given;
+  const text = `the files for volume ${name} take ${formatSize(bytes)}: choose a larger size, or leave the option out`;
+  throw new AppError('invalid_argument', text);
+}

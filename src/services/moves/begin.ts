@@ -1,0 +1,215 @@
+/** Begins a move: chooses its destination, and finds most reasons for a failure before it records an operation. */
+import type { Ctx } from '../../context.js';
+import { rejectThick } from '../../dataplane/pools/ceph/rbd-pools.js';
+import { AppError } from '../../errors.js';
+import { anywhere } from '../../lib/placement.js';
+import { quote } from '../../lib/text.js';
+import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
+import { rankFor } from '../../volumes/placement.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import { isAt, type Place } from '../../volumes/records/moving.js';
+import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
+import { queryHostPools } from '../../volumes/space/pool-query.js';
+import { reservedError } from '../../volumes/volume-errors.js';
+import { moveKind, type MoveKindDeps, moveShape } from './move.js';
+import { MOVE, type MoveRequest } from './moves.js';
+import { settleRoute } from './remains.js';
+
+/** What the user has said about the new place. */
+interface Wish {
+  /** A node ID. */
+  readonly node: string | undefined;
+  readonly pool: string | undefined;
+}
+
+/** The two sides of a move. */
+interface Way {
+  readonly from: Place;
+  readonly to: Place;
+}
+
+/** Implements `Moves.begin`. */
+export async function beginMove(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  request: MoveRequest,
+): Promise<OperationRecord | null> {
+  const { operations, records, users } = deps;
+  const { volume: name, restart, after } = request;
+  const wish = {
+    node: request.node === undefined ? undefined : findNode(deps, request.node),
+    pool: request.pool,
+  };
+  rejectHostOfSharedPool(deps, wish);
+  const running = await findRunning(ctx, deps, name, wish);
+  if (running !== undefined) return running;
+  const volume = await records.fetch(ctx, name);
+  if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
+  const way = await chooseWay(ctx, deps, volume, wish);
+  if (way === null) return null;
+  const { from, to } = way;
+  if (after === undefined) await users.check(ctx, [volume], restart);
+  const parameters = { from, to, restart, after };
+  return operations.begin(ctx, moveKind(deps), {
+    subject: name,
+    volumes: [name],
+    node: from.node,
+    parameters,
+  });
+}
+
+/** Returns null if the volume is there already. */
+async function chooseWay(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  volume: VolumeRecord,
+  wish: Wish,
+): Promise<Way | null> {
+  const { node: host, pool: present } = activeReplica(volume);
+  if (host === null || deps.isSharedPool(wish.pool ?? present))
+    return chooseSharedWay(ctx, deps, volume, wish);
+  const from = { node: host, pool: present };
+  const { node, pool } = completeWish(wish, from);
+  if (node !== undefined && isAt(from, { node, pool })) return null;
+  rejectIfUnavailable(deps, volume.name, host);
+  if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
+  await rejectUnlessPoolExists(ctx, deps, volume.name, { node, pool });
+  return { from, to: { node, pool } };
+}
+
+/** Leaves the host open only if the user has named neither a host nor a pool. */
+function completeWish({ node, pool }: Wish, from: Place): Wish & Pick<Place, 'pool'> {
+  return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
+}
+
+/** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
+async function chooseSharedWay(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  volume: VolumeRecord,
+  wish: Wish,
+): Promise<Way | null> {
+  const { id, name } = volume;
+  const { pool: present } = activeReplica(volume);
+  const { pool } = wish;
+  if (pool === present) return null;
+  if (pool === undefined) {
+    const text = `volume ${name} is in pool ${present}, which all hosts share: it needs no move. To take it out of that pool, name another one with --pool`;
+    throw new AppError('invalid_argument', text);
+  }
+  const isEntering = deps.isSharedPool(pool);
+  if (isEntering) rejectThick({ ...replicaOf(volume), pool });
+  const node = isEntering
+    ? (storingNode(volume) ?? deps.node)
+    : await chooseHost(ctx, deps, volume, {
+        node: wish.node ?? deps.records.usedBy(volume) ?? deps.node,
+        pool,
+      });
+  rejectIfUnavailable(deps, name, node);
+  const way = {
+    from: { node, pool: present, isShared: isShared(volume) },
+    to: { node, pool, isShared: isEntering },
+  };
+  // The move itself would wait for a pool that the host cannot reach, and keep containers from the volume meanwhile.
+  for (const place of [way.from, way.to].filter((one) => one.isShared))
+    await deps.link.request(ctx, node, settleRoute, { id, name, pool: place.pool });
+  return way;
+}
+
+function rejectHostOfSharedPool({ isSharedPool }: MoveKindDeps, { node, pool }: Wish): void {
+  if (node === undefined || pool === undefined || !isSharedPool(pool)) return;
+  throw new AppError(
+    'invalid_argument',
+    `all hosts share pool ${pool}, so no host stores its volumes: leave the host out`,
+  );
+}
+
+function findNode({ records }: MoveKindDeps, name: string): string {
+  const nameOf = records.nodeNames();
+  const nodes = records.nodes();
+  const found =
+    nodes.find((id) => id === name) ?? nodes.find((id) => nameOf(id).toLowerCase() === name.toLowerCase());
+  if (found !== undefined) return found;
+  const text = `there is no host ${quote(name)} in the cluster; the hosts are: ${nodes.map(nameOf).toSorted().join(', ')}`;
+  throw new AppError('invalid_argument', text);
+}
+
+/**
+ * Returns the running move that the request repeats.
+ * @throws `conflict` if the volume is moving to another place
+ */
+async function findRunning(
+  ctx: Ctx,
+  { operations, records }: MoveKindDeps,
+  name: string,
+  wish: Wish,
+): Promise<OperationRecord | undefined> {
+  const running = (await operations.list(ctx)).find(
+    ({ kind, subject, state, ending }) =>
+      kind === MOVE && subject === name && state === 'running' && (ending ?? 'succeeded') === 'succeeded',
+  );
+  // An operation on a host that was removed never ends by itself.
+  if (running === undefined || !records.isOfCluster(running.node)) return undefined;
+  const { to } = moveShape.parse(running.parameters);
+  if (isAt(to, { node: wish.node ?? to.node, pool: wish.pool ?? to.pool })) return running;
+  const { id, kind, node } = running;
+  throw reservedError(name, { operation: id, kind, node, hold: 'none' }, records.nodeName(node), 'conflict');
+}
+
+function rejectIfUnavailable(
+  { liveness, node: here, records }: MoveKindDeps,
+  name: string,
+  node: string,
+): void {
+  if (node === here || (records.isOfCluster(node) && !isUnavailable(liveness, node))) return;
+  const text = `cannot move volume ${name}: its data is on host ${records.nodeName(node)}, which is unavailable. Bring that host back`;
+  throw new AppError('unavailable', text);
+}
+
+async function rejectUnlessPoolExists(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  name: string,
+  { node, pool }: Place,
+): Promise<void> {
+  const { records } = deps;
+  const record = records.nodeRecords().find(({ id }) => id === node);
+  const pools = record ? await queryHostPools(ctx, deps, record) : {};
+  if (Object.hasOwn(pools, pool)) return;
+  const text =
+    `cannot move volume ${name}: host ${records.nodeName(node)} has no pool ${quote(pool)}. Its pools are: ` +
+    Object.keys(pools).toSorted().join(', ');
+  throw new AppError('invalid_argument', text);
+}
+
+/** Lets the scheduler choose the new host, or check the one that the user has named. */
+async function chooseHost(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  volume: VolumeRecord,
+  { node, pool }: Wish & Pick<Place, 'pool'>,
+): Promise<string> {
+  const { name, provision } = volume;
+  const former = storingNode(volume);
+  const from = former ?? deps.node;
+  const disk = { pool, bytes: neededBytes(deps, volume), atOnce: provision === 'thick' };
+  const workload = { ...anywhere, kind: 'volume', name, from, node: node ?? null, needs: { disk } } as const;
+  const ranked = await rankFor(ctx, deps, workload, { ruledOut: former === null ? [] : [former] });
+  const others = ranked.filter(({ host }) => host !== former);
+  const best = others.find(({ isPossible }) => isPossible);
+  if (best) return best.host;
+  const reasons = others.map(({ hostname, reason }) => `host ${hostname} ${reason}`);
+  const why =
+    reasons.length === 0
+      ? 'the cluster has no other host. To change its pool, use --pool'
+      : reasons.join('; ');
+  throw new AppError('unavailable', `cannot move volume ${name}: ${why}`);
+}
+
+/** A thin volume can be larger than any pool, so what its files use counts, if a host has measured that. */
+function neededBytes({ records }: MoveKindDeps, volume: VolumeRecord): number {
+  const { sizeBytes } = activeReplica(volume);
+  const reports = records.nodeRecords().flatMap(({ spaces }) => spaces?.[volume.id] ?? []);
+  const newest = reports.toSorted((one, other) => one.epoch - other.epoch).at(-1);
+  return volume.provision === 'thick' ? sizeBytes : (newest?.used ?? sizeBytes);
+}

@@ -1,0 +1,29 @@
+/** Puts the parts of moves together. */
+import type { Ctx } from '../../context.js';
+import type { OperationKind } from '../../operations/operation.js';
+import { VolumeUsers } from '../../operations/volume-users.js';
+import { beginMove } from './begin.js';
+import { Departures } from './departures.js';
+import type { MoveDeps } from './deps.js';
+import { serveFlushes } from './flush.js';
+import { moveKind } from './move.js';
+import type { Moves } from './moves.js';
+import { servePasses } from './receiver.js';
+import { MoveRemains } from './remains.js';
+
+/** What the rest of the plugin gets. */
+export interface StartedMoves extends Moves {
+  /** For the runner. */
+  readonly kind: OperationKind;
+  readonly remains: Pick<MoveRemains, 'tidy'>;
+}
+
+/** Builds the parts. They answer other hosts and follow the records until the signal aborts. */
+export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
+  const remains = new MoveRemains(deps);
+  remains.follow(life);
+  servePasses(life, deps, remains);
+  serveFlushes(life, deps);
+  const moving = { ...deps, users: new VolumeUsers(deps), departures: new Departures(deps) };
+  return { begin: (ctx, request) => beginMove(ctx, moving, request), kind: moveKind(moving), remains };
+}

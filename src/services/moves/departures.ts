@@ -1,0 +1,211 @@
+/**
+ * The old host's part in a move: the passes, the mark, and the transaction that switches the records.
+ *
+ * INVARIANTS
+ * - The process that marks the data has seen the last pass. Only it knows that nobody has written since: a host that starts without
+ *   etcd, and whose cache lacks the exclusive hold, mounts its volumes.
+ * - The mark is on the disk before the records change. So this host never serves the old data, whatever its cache says.
+ */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { Progress } from '../../dataplane/pools/snapshots.js';
+import { LostDataError } from '../../dataplane/pools/store.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import { isAt, type Place, withArrivingReplica, withSwitchedReplicas } from '../../volumes/records/moving.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import { activeReplica, isHeldExclusively, replicaOf } from '../../volumes/records/volume.js';
+import { planTargetRecord } from '../../volumes/requests/creation.js';
+import { rejectIfDuplicateNode, volumeInUseError } from '../../volumes/volume-errors.js';
+import type { MoveDeps } from './deps.js';
+import { flushVolume } from './flush.js';
+import { runPass } from './receiver.js';
+import { Stalls } from './stalls.js';
+
+/** A move, as its old host sees it. */
+export interface Departure {
+  /** The ID of the operation. */
+  readonly operation: string;
+  readonly volume: VolumeKey;
+  readonly from: Place;
+  readonly to: Place;
+  readonly progress: Progress;
+  /** A pass gives up when the new host has been unavailable for so long, or when all its attempts have failed for so long. */
+  readonly patienceMs: number;
+}
+
+/** Starting and stopping a target takes seconds. */
+const TARGET_MS = 60_000;
+
+/** Sends the volumes of this host away. Each method can be repeated, and does nothing if the records name the new place. */
+export class Departures {
+  readonly #deps: MoveDeps;
+  /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
+  readonly #complete = new Map<string, number>();
+  readonly #stalls = new Stalls();
+
+  constructor(deps: MoveDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Returns the newest record of the volume; null if it is in its new place.
+   * @throws `conflict` if the move cannot go on
+   */
+  async read(ctx: Ctx, { operation, volume: { name }, from, to }: Departure): Promise<VolumeRecord | null> {
+    rejectIfDuplicateNode(this.#deps, name);
+    const volume = await this.#deps.records.fetch(ctx, name);
+    if (volume?.reservation?.operation === operation) {
+      // Older records can have ended the exclusive hold.
+      if (!isHeldExclusively(volume)) this.#complete.delete(operation);
+      if (isAt(activeReplica(volume), to)) return null;
+      if (isAt(activeReplica(volume), from)) return volume;
+    }
+    throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
+  }
+
+  /** Copies the data while containers may write to it. */
+  async copyLive(ctx: Ctx, departure: Departure): Promise<void> {
+    const volume = await this.read(ctx, departure);
+    if (volume === null) return;
+    await flushVolume(ctx, this.#deps, volume);
+    await this.#pass(ctx, departure, volume, false);
+  }
+
+  /** Copies all that the new replica lacks. The operation must hold the volume exclusively. */
+  async copyLast(ctx: Ctx, departure: Departure): Promise<void> {
+    const { work } = this.#deps;
+    const volume = await this.read(ctx, departure);
+    if (volume === null || this.#complete.has(departure.operation)) return;
+    this.#rejectIfUsed(volume);
+    await this.#requireData(volume);
+    // This makes the target close the backing file.
+    const limited = withDeadline(ctx, TARGET_MS);
+    await work.locks.run(limited, volume.name, () =>
+      work.converge(limited, volume.name, { detachNow: true }),
+    );
+    this.#complete.set(departure.operation, await this.#pass(ctx, departure, volume, true));
+  }
+
+  /** Marks the data here as moved, and then makes the new replica the active one. */
+  async switchOver(ctx: Ctx, departure: Departure): Promise<void> {
+    const { records, store, work } = this.#deps;
+    const volume = await this.read(ctx, departure);
+    if (volume === null) return;
+    const replica = replicaOf(volume);
+    if (!records.isOfCluster(departure.to.node)) {
+      await work.locks.run(ctx, volume.name, () => store.moveMarks.unmark(replica));
+      throw this.#removedHostError(departure);
+    }
+    if ((await store.moveMarks.find(replica)) === null) await this.copyLast(ctx, departure);
+    await work.locks.run(ctx, volume.name, async () => {
+      const generation = await this.#mark(ctx, departure, volume);
+      await failPoint('before move record');
+      await this.#record(ctx, departure, volume, generation);
+    });
+  }
+
+  /** Call it when the operation leaves this host, or ends. */
+  forget(operation: string): void {
+    this.#complete.delete(operation);
+    this.#stalls.forget(operation);
+  }
+
+  async #pass(ctx: Ctx, departure: Departure, volume: VolumeRecord, isLast: boolean): Promise<number> {
+    const { link, records, targets } = this.#deps;
+    const { operation, to } = departure;
+    if (!records.isOfCluster(to.node)) throw this.#removedHostError(departure);
+    const progress: Progress = (doneBytes, totalBytes) => {
+      this.#stalls.noteProgress(operation, doneBytes);
+      departure.progress(doneBytes, totalBytes);
+    };
+    try {
+      await this.#requireData(volume);
+      await targets.startKeeper(ctx);
+      const request = { node: to.node, pool: to.pool, operation, volume: departure.volume, isLast };
+      const generation = await runPass(ctx, link, request, progress);
+      this.#stalls.forget(operation);
+      return generation;
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      this.#rejectIfLost(departure, cause);
+      this.#rejectIfStalled(departure, cause);
+      throw cause;
+    }
+  }
+
+  /** The runner would retry for ever if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
+  #rejectIfStalled({ operation, volume, patienceMs }: Departure, cause: unknown): void {
+    if (!hasCode(cause, 'unavailable', 'deadline_exceeded')) return;
+    if (this.#stalls.noteFailure(operation) < patienceMs) return;
+    const text = `the move keeps failing, so volume ${volume.name} stays where it is: ${cause.message}`;
+    throw new AppError('conflict', text, { cause });
+  }
+
+  /** The volume and its stopped containers do not wait for a new host that is lost. */
+  #rejectIfLost({ volume, to, patienceMs }: Departure, cause: unknown): void {
+    const { liveness, node, records } = this.#deps;
+    if (to.node === node || !isUnavailable(liveness, to.node, patienceMs)) return;
+    const text =
+      `host ${records.nodeName(to.node)} is unavailable, so volume ${volume.name} stays where it is: repeat the command when ` +
+      'that host is back';
+    throw new AppError('conflict', text, { cause });
+  }
+
+  /** @throws `conflict` if only the user or another host can bring the data back, because a retry would wait for ever */
+  async #requireData(volume: VolumeRecord): Promise<void> {
+    const { store } = this.#deps;
+    const replica = replicaOf(volume);
+    await store.verify(replica).catch(async (cause: unknown) => {
+      if (!(cause instanceof LostDataError) && (await store.sizeOf(replica)) !== null) throw cause;
+      const text = `cannot move volume ${volume.name}: ${AppError.from(cause).message}`;
+      throw new AppError('conflict', text, { cause });
+    });
+  }
+
+  /** Returns the generation of the new replica. */
+  async #mark(ctx: Ctx, { operation, from, to }: Departure, volume: VolumeRecord): Promise<number> {
+    const { store, targets } = this.#deps;
+    const replica = replicaOf(volume);
+    const marked = await store.moveMarks.find(replica);
+    if (marked !== null) {
+      // The mark of an interrupted attempt may not be on the disk yet.
+      await store.moveMarks.mark(replica, marked.successor);
+      return marked.successor.generation;
+    }
+    const generation = this.#complete.get(operation);
+    if (generation === undefined) throw new AppError('unavailable', 'the move has to repeat its last pass');
+    if (from.isShared !== true) await targets.remove(withDeadline(ctx, TARGET_MS), volume.id, replica.pool);
+    await store.moveMarks.mark(replica, { node: to.node, pool: to.pool, generation });
+    this.forget(operation);
+    return generation;
+  }
+
+  async #record(ctx: Ctx, departure: Departure, volume: VolumeRecord, generation: number): Promise<void> {
+    const { operation, from, to } = departure;
+    const target = await planTargetRecord(this.#deps, withArrivingReplica(volume, to, generation));
+    await this.#deps.records.relocate(ctx, volume, target, (now) => {
+      if (isAt(activeReplica(now), to)) return null;
+      if (now.reservation?.operation !== operation || !isAt(activeReplica(now), from))
+        throw new AppError('conflict', `the move no longer has volume ${now.name}: repeat the command`);
+      this.#rejectIfUsed(now);
+      return withSwitchedReplicas(now, to, generation);
+    });
+  }
+
+  #rejectIfUsed(volume: VolumeRecord): void {
+    const { records } = this.#deps;
+    const user = records.usedBy(volume);
+    if (user !== undefined) throw volumeInUseError(volume.name, records.nodeName(user));
+    if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+  }
+
+  #removedHostError({ volume, to }: Departure): AppError {
+    const host = this.#deps.records.nodeName(to.node);
+    return new AppError(
+      'conflict',
+      `host ${host} was removed from the cluster, so volume ${volume.name} stays where it is`,
+    );
+  }
+}

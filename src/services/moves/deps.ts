@@ -1,0 +1,17 @@
+/** What the files of moves/ work with. */
+import type { OwnEvents } from '../../docker/own-events.js';
+import type { Link } from '../../cluster/link/link.js';
+import type { Operations } from '../../operations/operations.js';
+import type { VolumeUsersDeps } from '../../operations/volume-users.js';
+import type { Summaries } from '../snapshots/summaries.js';
+import type { VolumeWork } from '../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+
+/** The volumes of this host, and what moves need beyond them. */
+export interface MoveDeps extends VolumeDeps, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
+  readonly link: Link;
+  readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'convergeInTurn'>;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;
+  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}

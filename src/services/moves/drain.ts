@@ -1,0 +1,291 @@
+/**
+ * The operation that empties a drained host: it moves one volume after the other, and says what is left. It runs on that host.
+ *
+ * INVARIANTS
+ * - It reserves no volume and touches no data: each move is an operation of its own.
+ * - The records say which volumes are left, so it goes on after any interruption.
+ * - A volume that cannot move does not keep the others from moving.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import type { Store } from '../../dataplane/pools/store.js';
+import { AppError, hasCode } from '../../errors.js';
+import type { Inventory } from '../../cluster/inventory/inventory.js';
+import { few } from '../../lib/text.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { Operations } from '../../operations/operations.js';
+import { keys } from '../../cluster/state/keys.js';
+import { type OperationRecord, records as codecs, type VolumeRecord } from '../../cluster/state/records.js';
+import type { State } from '../../cluster/state/state.js';
+import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
+import { dependsOn } from '../../volumes/records/moving.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import { isStoredOn, replicaOf } from '../../volumes/records/volume.js';
+import { describeStall, follow, unlessOver } from './following.js';
+import { MOVE, type Moves } from './moves.js';
+
+/** What a drain works with. */
+export interface DrainDeps {
+  /** This host. */
+  readonly node: string;
+  readonly state: Pick<State, 'get' | 'range'>;
+  readonly records: VolumeRecords;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitEnd' | 'awaitStep' | 'cancel'>;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly failoverAfterMs: number;
+  readonly inventory: Pick<Inventory, 'read'>;
+  readonly store: Pick<Store, 'allocatedBytes'>;
+  readonly moves: Moves;
+}
+
+/** Asks to empty a host. */
+export interface DrainRequest {
+  /** The ID of the host. */
+  readonly node: string;
+  /** As for a move. */
+  readonly restart: boolean;
+}
+
+/** Empties drained hosts. */
+export interface Drains {
+  /**
+   * Begins to empty a drained host, from any host. If that is in progress, returns its operation.
+   * @throws `conflict` if the host is not drained, or if the running drain differs in `restart`
+   */
+  begin(ctx: Ctx, request: DrainRequest): Promise<OperationRecord>;
+  /** For the runner. */
+  readonly kind: OperationKind;
+}
+
+const DRAIN = 'drain';
+/** A move can be refused for a moment only, for example because the drain makes etcd change its members. */
+const ATTEMPTS = 2;
+/** The error must fit into a record. */
+const MOST_REASONS = 20;
+
+const parametersShape = z.object({ restart: z.boolean() });
+type Parameters = z.infer<typeof parametersShape>;
+type Drain = RunningOperation<Parameters>;
+
+/** The ID of the volume whose turn it is. It is saved before its move begins, so a cancellation never misses that move. */
+const checkpointShape = z.object({ volumeId: z.string().optional() });
+
+/** Returns what begins and runs drains. */
+export function createDrains(deps: DrainDeps): Drains {
+  return { begin: (ctx, request) => beginDrain(ctx, deps, request), kind: drainKind(deps) };
+}
+
+function drainKind(deps: DrainDeps): OperationKind<Parameters> {
+  return {
+    name: DRAIN,
+    isForAnyHost: true,
+    parameters: parametersShape,
+    steps: [{ name: 'moving the volumes', run: (ctx, drain) => new Emptying(deps, drain).run(ctx) }],
+    async undo(ctx, drain) {
+      const { volumeId = '' } = checkpointShape.parse(drain.checkpoint() ?? {});
+      const move = (await runningOn(ctx, deps, volumeId)).find(({ kind }) => kind === MOVE);
+      if (move === undefined) return;
+      // A move that can no longer be canceled may be waiting for a host that is lost.
+      if (await deps.operations.cancel(ctx, move.id).catch(unlessOver))
+        await deps.operations.awaitEnd(ctx, move.id).catch(unlessOver);
+    },
+  };
+}
+
+async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Promise<OperationRecord> {
+  const { operations, records } = deps;
+  const { node, restart } = request;
+  const host = records.nodeName(node);
+  await rejectUnlessDrained(ctx, deps, node);
+  const running = (await operations.list(ctx)).find(
+    (one) => one.kind === DRAIN && one.state === 'running' && one.node === node && one.ending === null,
+  );
+  if (running === undefined)
+    return operations.begin(ctx, drainKind(deps), {
+      subject: host,
+      volumes: [],
+      node,
+      parameters: { restart },
+    });
+  if (parametersShape.parse(running.parameters).restart === restart) return running;
+  throw new AppError(
+    'conflict',
+    `the volumes of host ${host} are already being moved, ${restart ? 'without' : 'with'} --restart: wait for the end, or run "docker openebs operation cancel ${running.id}"`,
+  );
+}
+
+/** Reads shared state, because the cache of this host may not have the setting yet. */
+async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node: string): Promise<void> {
+  const entry = await state.get(ctx, keys.nodeSettings(node));
+  if (entry && codecs.nodeSettings.decodeOrNull(entry)?.drained === true) return;
+  const host = records.nodeName(node);
+  throw new AppError('conflict', `host ${host} is not drained, so its remaining volumes stay on it`);
+}
+
+/** Returns the running operations that have this volume. */
+async function runningOn(ctx: Ctx, { operations }: DrainDeps, volumeId: string): Promise<OperationRecord[]> {
+  const all = await operations.list(ctx);
+  return all.filter(({ state, volumes }) => state === 'running' && volumes.some(({ id }) => id === volumeId));
+}
+
+/** Why the move of a volume was refused, or has failed. */
+interface Obstacle {
+  readonly reason: string;
+  /** No data was copied, so another attempt costs nothing. */
+  readonly isRefusal: boolean;
+}
+
+/** One attempt to move all volumes of this host. */
+class Emptying {
+  readonly #deps: DrainDeps;
+  readonly #drain: Drain;
+  /** This field and the next have volume IDs as keys. */
+  readonly #obstacles = new Map<string, Obstacle>();
+  readonly #bytes = new Map<string, number>();
+  #doneBytes = 0;
+
+  constructor(deps: DrainDeps, drain: Drain) {
+    this.#deps = deps;
+    this.#drain = drain;
+  }
+
+  /** @throws `conflict` if volumes are left, or if a move has failed after its volume had left */
+  async run(ctx: Ctx): Promise<void> {
+    for (const volume of await this.#stored(ctx))
+      this.#bytes.set(volume.id, (await this.#deps.store.allocatedBytes(replicaOf(volume))) ?? 0);
+    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+      const stored = await this.#stored(ctx);
+      for (const volume of stored.filter(({ id }) => this.#obstacles.get(id)?.isRefusal !== false))
+        await this.#move(ctx, volume);
+    }
+    const left = await this.#stored(ctx);
+    await this.#drain.remark(ctx, await describeRest(ctx, this.#deps));
+    const lines = [...this.#describeLeft(left), ...this.#lateFailures(left)];
+    if (lines.length > 0) throw new AppError('conflict', lines.join('\n'));
+  }
+
+  /** Reads shared state, so that a drain never succeeds because of an outdated cache. */
+  async #stored(ctx: Ctx): Promise<VolumeRecord[]> {
+    const { node, state } = this.#deps;
+    const { entries } = await state.range(ctx, keys.volumes);
+    return codecs.volume
+      .decodeAll(entries)
+      .filter((volume) => dependsOn(volume, node) && volume.status !== 'removing');
+  }
+
+  async #move(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    await rejectUnlessDrained(ctx, this.#deps, this.#deps.node);
+    await this.#drain.saveCheckpoint(ctx, { volumeId: volume.id });
+    const move = await this.#begin(ctx, volume);
+    if (move === null) return;
+    const reason = await this.#follow(ctx, volume, move.id).catch((cause: unknown) => {
+      if (hasCode(cause, 'conflict')) return cause.message;
+      throw cause;
+    });
+    this.#doneBytes += this.#bytes.get(volume.id) ?? 0;
+    if (reason !== null) this.#obstacles.set(volume.id, { reason, isRefusal: false });
+  }
+
+  /**
+   * Waits for the end of a move, and returns why it has failed, or null.
+   * @throws `conflict` if the move is on a host that is lost
+   */
+  async #follow(ctx: Ctx, volume: VolumeRecord, id: string): Promise<string | null> {
+    const totalBytes = Array.from(this.#bytes.values()).reduce((sum, bytes) => sum + bytes, 0);
+    const bytes = this.#bytes.get(volume.id) ?? 0;
+    // Each pass of a move counts from zero.
+    let share = 0;
+    const { state, error, remark } = await follow(ctx, this.#deps, { id }, (move) => {
+      this.#rejectIfLost(move.node);
+      const { progress } = move;
+      if (progress !== null && progress.totalBytes > 0)
+        share = Math.max(share, progress.doneBytes / progress.totalBytes);
+      const activity = describeStall(move) ?? `moving volume ${volume.name}`;
+      this.#drain.reportProgress(this.#doneBytes + Math.round(share * bytes), totalBytes, activity);
+    });
+    if (state === 'succeeded') return null;
+    const reason = error || 'its move was canceled';
+    // The remark names the containers that have not started again.
+    return reason.includes(remark) ? reason : `${reason}\n${remark}`;
+  }
+
+  #rejectIfLost(other: string): void {
+    const { failoverAfterMs, liveness, node, records } = this.#deps;
+    if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
+    const host = records.nodeName(other);
+    const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs node rm ${host}"`;
+    throw new AppError('conflict', text);
+  }
+
+  /** Returns the running move of the volume, which an earlier process may have begun; null if it needs none, or gets none. */
+  async #begin(ctx: Ctx, { id, name }: VolumeRecord): Promise<OperationRecord | null> {
+    const { moves, node, operations, records } = this.#deps;
+    const busy = await runningOn(ctx, this.#deps, id);
+    const running = busy.find(({ kind }) => kind === MOVE);
+    if (running) return running;
+    for (const other of busy) await operations.awaitEnd(ctx, other.id).catch(unlessOver);
+    const volume = await records.fetch(ctx, name);
+    if (volume?.id !== id || !isStoredOn(volume, node)) return null;
+    try {
+      return await moves.begin(ctx, { volume: name, restart: this.#drain.parameters.restart });
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      if (hasCode(reason, 'no_leader', 'deadline_exceeded')) throw reason;
+      this.#obstacles.set(id, { reason: AppError.from(reason).message, isRefusal: true });
+      return null;
+    }
+  }
+
+  /** Returns the errors of moves whose volumes have left. They name containers that do not run. */
+  #lateFailures(left: readonly VolumeRecord[]): string[] {
+    return [...this.#obstacles]
+      .filter(([id, { isRefusal }]) => !isRefusal && !left.some((volume) => volume.id === id))
+      .map(([, { reason }]) => reason)
+      .slice(0, MOST_REASONS);
+  }
+
+  #describeLeft(left: readonly VolumeRecord[]): string[] {
+    if (left.length === 0) return [];
+    const { node, records } = this.#deps;
+    const lines = left.slice(0, MOST_REASONS).map((volume) => {
+      const otherwise = isStoredOn(volume, node)
+        ? 'it has come to the host meanwhile'
+        : 'its new host has not accepted the data';
+      const reason = this.#obstacles.get(volume.id)?.reason ?? otherwise;
+      return `  ${volume.name}: ${reason.replaceAll('\n', '\n  ')}`;
+    });
+    const more = left.length > MOST_REASONS ? [`  and ${String(left.length - MOST_REASONS)} more`] : [];
+    const head = `host ${records.nodeName(node)} still stores these volumes. Remove the causes, and repeat the command:`;
+    return [head, ...lines, ...more];
+  }
+}
+
+/** Names what else the user would lose with this host, or what keeps it from leaving the cluster. */
+async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): Promise<string> {
+  const namesOf = (named: readonly { readonly name: string }[]) => named.map(({ name }) => name);
+  const used = records.volumes().filter(({ id }) => records.holder(id) === node);
+  const deleted = records.trash.all().filter(({ volume }) => isStoredOn(volume, node));
+  const local = (await inventory.read(ctx, node))?.localVolumes ?? [];
+  const rests = [
+    { names: namesOf(used), text: 'its containers still use', remedy: 'Run them on another host' },
+    {
+      names: namesOf(local),
+      text: "it has volumes of Docker's own driver:",
+      remedy: 'To keep one, run "docker openebs volume import" there, and drain again',
+    },
+    {
+      names: namesOf(deleted.map(({ volume }) => volume)),
+      text: 'its trash has',
+      remedy: 'To keep one, run "docker openebs volume restore", and drain again',
+    },
+    {
+      names: namesOf(records.unreadableVolumes()),
+      text: 'it may store volumes whose records it cannot read:',
+      remedy: '"docker openebs volume inspect" says why',
+    },
+  ];
+  return rests
+    .filter(({ names }) => names.length > 0)
+    .map(({ names, text, remedy }) => `host ${records.nodeName(node)}: ${text} ${few(names)}. ${remedy}`)
+    .join('\n');
+}

@@ -1,0 +1,38 @@
+/** A pass reads the backing file. What is still in the cache of the volume's file system would travel only after the stop. */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../context.js';
+import type { RequestRoute } from '../../cluster/link/link.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import type { MoveDeps } from './deps.js';
+
+/** A busy writer can keep a flush from ending. */
+const FLUSH_MS = 60_000;
+
+/** Takes the name of a volume. */
+const flushRoute: RequestRoute<string, null> = {
+  name: 'move-flush',
+  action: 'flush the volume on',
+  input: z.string(),
+  output: z.null(),
+  timeoutMs: 2 * FLUSH_MS,
+};
+
+/** Lets any host, also this one, flush the volumes that this host uses. */
+export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: MoveDeps): void {
+  link.serveRequest(ctx, flushRoute, async (caller, { input }) => {
+    const volume = records.volume(input);
+    if (volume) await fileSystems.flush(withDeadline(caller, FLUSH_MS), paths.mountpoint(volume.id));
+    return null;
+  });
+}
+
+/** Lets the host that uses a volume write its cached data. Never rejects, because a failure only makes the stop longer. */
+export async function flushVolume(ctx: Ctx, deps: MoveDeps, volume: VolumeRecord): Promise<void> {
+  const { link, liveness, node, records } = deps;
+  const user = records.usedBy(volume);
+  if (user === undefined || (user !== node && isUnavailable(liveness, user))) return;
+  await link.request(ctx, user, flushRoute, volume.name).catch((err: unknown) => {
+    ctx.log.info({ volume: volume.name, err }, 'cannot flush the volume before the first pass of its move');
+  });
+}

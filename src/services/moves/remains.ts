@@ -1,0 +1,305 @@
+/**
+ * Compares what moves have left in the pools of this host with the records: it deletes what is no longer needed, and corrects records
+ * that are older than a move. It needs no operation, so it also works after a cancellation that this host has missed, and after a
+ * restore of older records.
+ *
+ * INVARIANTS
+ * - It deletes only data that has a mark, or that was never accepted. So no record, however wrong, makes it delete what is in use.
+ * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive
+ *   and does not report its data as lost.
+ * - It removes a mark only if nobody can have written to the successor.
+ * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of the volume takes care of it.
+ */
+import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import type { MovedReplica } from '../../dataplane/pools/move-marks.js';
+import type { PoolScope, ReplicaKey } from '../../dataplane/pools/replica.js';
+import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import type { RequestRoute } from '../../cluster/link/link.js';
+import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
+import { isArriving, isAt, withArrivingReplica, withoutReplicas } from '../../volumes/records/moving.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import {
+  activeReplica,
+  controllerOf,
+  isHeldExclusively,
+  isShared,
+  isStoredOn,
+  replicaOf,
+  replicaOn,
+} from '../../volumes/records/volume.js';
+import { ownPlace, ownTarget, reclaimVolume } from '../../volumes/storing/arrivals.js';
+import { isDuplicateNode, rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
+import type { MoveDeps } from './deps.js';
+import { MOVE } from './moves.js';
+
+/** Asks a host to look at what it has of a volume. */
+interface SettleRequest extends VolumeKey {
+  /** The call fails unless the host can read this pool. */
+  readonly pool?: string | undefined;
+}
+
+/** Calls `MoveRemains.settle`. */
+export const settleRoute: RequestRoute<SettleRequest, null> = {
+  name: 'settle-move',
+  action: 'finish the move on',
+  input: z.object({ name: z.string(), id: z.string(), pool: z.string().regex(poolPattern).optional() }),
+  output: z.null(),
+  timeoutMs: 120_000,
+};
+
+/** For the answers of other hosts, while mounts of the volume wait for its lock. */
+const ASK_MS = 15_000;
+
+/** Cleans up after moves on this host. */
+export class MoveRemains {
+  readonly #deps: MoveDeps;
+  /** By volume ID: received data is discarded only between two passes. */
+  readonly #passes = new KeyedMutex();
+  /** IDs of the volumes of which this host has had data. Changes of other records need no look at the disks. */
+  readonly #seen = new Set<string>();
+
+  constructor(deps: MoveDeps) {
+    this.#deps = deps;
+  }
+
+  /** Answers other hosts, and follows the changes of the records, until the signal aborts. */
+  follow(ctx: Ctx): void {
+    const { link, node, records } = this.#deps;
+    link.serveRequest(ctx, settleRoute, async (caller, { input }) => {
+      await this.settle(caller, input, input.pool);
+      return null;
+    });
+    records.onChange((names) => {
+      if (ctx.signal.aborted || !this.#mayAct()) return;
+      for (const volume of names.flatMap((name) => records.readableVolume(name) ?? [])) {
+        const isElsewhere = this.#seen.has(volume.id) && !isStoredOn(volume, node);
+        if (!isElsewhere && this.#formerReplicas(volume, 'host').length === 0) continue;
+        this.settle(ctx, volume).catch((err: unknown) => {
+          ctx.log.debug({ volume: volume.name, err }, 'cannot clean up after a move yet: retrying');
+        });
+      }
+    });
+  }
+
+  /** Runs a pass into a pool of this host. */
+  duringPass<T>({ signal }: Ctx, volumeId: string, pass: () => Promise<T>): Promise<T> {
+    this.#seen.add(volumeId);
+    return this.#passes.run(volumeId, signal, pass);
+  }
+
+  /**
+   * Settles each volume of which this host has other data than the active replica. Call it at the start, and regularly.
+   * @throws the first failure, after it has tried all volumes
+   */
+  async tidy(ctx: Ctx): Promise<void> {
+    const { isSharedPool, node, records, store } = this.#deps;
+    if (!this.#mayAct()) return;
+    const [stored, marked, received] = await Promise.all([
+      store.list(),
+      store.moveMarks.list(),
+      store.transfers.list(),
+    ]);
+    const left = Map.groupBy([...marked, ...received], ({ volumeId }) => volumeId);
+    const pools = Map.groupBy(stored, ({ volumeId }) => volumeId);
+    for (const { pool, volumeId } of [...stored, ...marked, ...received])
+      if (!isSharedPool(pool)) this.#seen.add(volumeId);
+    const settle = async (volume: VolumeRecord) => {
+      const inactive = (pools.get(volume.id) ?? []).filter(
+        ({ pool }) => !isAt(activeReplica(volume), { node, pool }),
+      );
+      const unsettled = [...(left.get(volume.id) ?? []), ...inactive, ...this.#formerReplicas(volume)]
+        .map(({ pool }) => pool)
+        .filter((pool) => !isSharedPool(pool) || this.#isInCharge(volume));
+      if (unsettled.length > 0) await this.settle(ctx, volume, unsettled.find(isSharedPool));
+    };
+    const results = await Promise.allSettled([
+      ...records.volumes().map(settle),
+      this.#tidyRemoved(ctx, marked, received),
+    ]);
+    for (const result of results) if (result.status === 'rejected') throw AppError.from(result.reason);
+  }
+
+  /**
+   * Does all that is due for one volume on this host, according to the newest records.
+   * @param pool must answer. If it is a shared one, the shared pools count too
+   */
+  async settle(ctx: Ctx, { id, name }: VolumeKey, pool?: string): Promise<void> {
+    const { isSharedPool, node, records, store, work } = this.#deps;
+    const scope = pool !== undefined && isSharedPool(pool) ? 'all' : 'host';
+    rejectIfDuplicateNode(this.#deps, name);
+    // Before the lock, because mounts of the volume must not wait for a pool that is down.
+    if (pool !== undefined) await store.requireDisk(pool);
+    await work.locks.run(ctx, name, async () => {
+      const found = await records.fetch(ctx, name);
+      if (found?.id !== id) return;
+      const isReclaimed = await reclaimVolume(ctx, this.#deps, found, scope);
+      const volume = records.volume(name) ?? found;
+      const hasReturned = await this.#settleData(ctx, volume, scope);
+      await this.#forgetDeleted(ctx, volume, scope);
+      if (replicaOn(volume, node) === undefined) this.#seen.delete(id);
+      // A host does not hear of its own changes of the records.
+      if (isReclaimed || hasReturned) await work.converge(withDeadline(ctx, this.#deps.mountTimeoutMs), name);
+    });
+  }
+
+  /** Returns true if marked data has become the volume again. */
+  async #settleData(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<boolean> {
+    const { moveMarks, transfers } = this.#deps.store;
+    const isOwn = ({ volumeId }: ReplicaKey) => volumeId === volume.id;
+    for (const received of (await transfers.list(scope)).filter(isOwn))
+      if (!this.#isAwaited(volume, received)) await this.#discard(ctx, received);
+    let hasReturned = false;
+    for (const moved of (await moveMarks.list(scope)).filter(isOwn))
+      if (await this.#settleMarked(ctx, volume, moved)) hasReturned = true;
+    return hasReturned;
+  }
+
+  #mayAct(): boolean {
+    const { isBeingTakenDown, records } = this.#deps;
+    return records.current && !isDuplicateNode(this.#deps) && isBeingTakenDown?.() !== true;
+  }
+
+  /** A host that was removed during its move leaves the volume to all others. */
+  #isInCharge(volume: VolumeRecord): boolean {
+    const { node, records } = this.#deps;
+    const controller = controllerOf(volume) ?? node;
+    return controller === node || !records.isOfCluster(controller);
+  }
+
+  /** Returns the inactive replicas that this host can delete. */
+  #formerReplicas({ replicas }: VolumeRecord, scope: PoolScope = 'all'): ReplicaRecord[] {
+    const isOwn = ({ node }: ReplicaRecord) => (node === null ? scope === 'all' : node === this.#deps.node);
+    return replicas.slice(1).filter((replica) => isOwn(replica) && replica.state === 'deleting');
+  }
+
+  #isAwaited({ replicas, reservation }: VolumeRecord, { pool }: ReplicaKey): boolean {
+    const state = replicas.find((one) => isAt(one, { node: this.#deps.node, pool }))?.state;
+    return state === 'arriving' || (state === 'creating' && reservation?.kind === MOVE);
+  }
+
+  #discard({ signal }: Ctx, received: ReplicaKey): Promise<void> {
+    return this.#passes.run(received.volumeId, signal, () => this.#deps.store.transfers.discard(received));
+  }
+
+  async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
+    const { node } = this.#deps;
+    if (this.#isStranded(volume, moved)) return this.#takeBack(ctx, volume, moved);
+    if (isArriving(volume)) return false;
+    if (isAt(activeReplica(volume), { node, pool: moved.pool }))
+      return volume.reservation?.kind !== MOVE && this.#unmarkUnlessArrived(ctx, volume, moved);
+    await this.#deleteIfReplaced(ctx, volume, moved);
+    return false;
+  }
+
+  /** True if the successor is not accepted, and its move has given up, or has lost its host. */
+  #isStranded(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
+    const isRemoved = !this.#deps.records.isOfCluster(successor.node);
+    const active = activeReplica(volume);
+    // Out of a shared pool, the new host also makes the mark. It may have been lost before the switch.
+    if (!isArriving(volume)) return isRemoved && isShared(volume) && active.pool === pool;
+    return isAt(active, successor) && (!isHeldExclusively(volume) || isRemoved);
+  }
+
+  #isAlive(node: string | null): boolean {
+    const { liveness, records } = this.#deps;
+    if (node === null || node === this.#deps.node) return true;
+    return records.isOfCluster(node) && liveness.unavailableMs(node) === 0;
+  }
+
+  /** If the host of the volume is lost, or its disk, the marked data is the last copy. */
+  async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
+    const { records, snapshotSpace, store } = this.#deps;
+    const { generation, node } = activeReplica(volume);
+    if (generation < moved.successor.generation || !this.#isAlive(node)) return;
+    if ((await records.reportedProblem(ctx, volume))?.isLost === true) return;
+    await store.moveMarks.delete(moved);
+    snapshotSpace.released(moved.pool);
+    ctx.log.info(
+      { volume: volume.name, pool: moved.pool },
+      'deleted the old data of a volume that has moved',
+    );
+  }
+
+  /**
+   * The records know nothing of the move, so they are older than its switch, or it had none. Any host that has accepted the volume
+   * corrects them when it is asked. It may not be the successor, because the volume can have moved on.
+   */
+  async #unmarkUnlessArrived(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    { successor, pool }: MovedReplica,
+  ): Promise<boolean> {
+    const { isSharedPool, link, node, records, store } = this.#deps;
+    const { id, name } = volume;
+    if (successor.node === node) await store.requireDisk(successor.pool);
+    // A list leaves out a shared pool that is slow, so only this question proves that the volume has not arrived there.
+    if (isSharedPool(successor.pool)) {
+      const arrival = await store.moveMarks.readArrival({ pool: successor.pool, volumeId: id });
+      if (arrival !== null && arrival.generation >= successor.generation) return false;
+    }
+    const others = [...new Set([successor.node, ...records.nodes()])].filter((other) => other !== node);
+    const ask = (other: string) =>
+      link.request(withDeadline(ctx, ASK_MS), other, settleRoute, {
+        id,
+        name,
+        pool: other === successor.node ? successor.pool : undefined,
+      });
+    await Promise.all(others.map(ask));
+    const now = await records.fetch(ctx, name);
+    if (now?.id !== id || !isAt(activeReplica(now), { node, pool })) return false;
+    await store.moveMarks.unmark(replicaOf(now));
+    ctx.log.warn({ volume: name }, 'the volume stays on this host: no other one has accepted it');
+    return true;
+  }
+
+  /** An operation cannot go on without its host, so it loses the volume. The containers that it has stopped then start. */
+  async #takeBack(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
+    const { records } = this.#deps;
+    const { pool, successor } = moved;
+    const target = await ownTarget(ctx, this.#deps, volume, pool);
+    const isRecorded = await records.relocate(ctx, volume, target, (now) => {
+      if (!this.#isStranded(now, moved)) return null;
+      const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
+      return {
+        ...withArrivingReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),
+        reservation,
+      };
+    });
+    if (isRecorded)
+      ctx.log.warn(
+        { volume: volume.name, pool },
+        'the volume stays in this pool: its new host has not accepted the data',
+      );
+    return isRecorded;
+  }
+
+  async #forgetDeleted(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<void> {
+    const { node, records, store } = this.#deps;
+    for (const { pool } of this.#formerReplicas(volume, scope)) {
+      await store.requireDisk(pool);
+      if (isArriving(volume) || (await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
+        continue;
+      await records.change(ctx, volume, (now) =>
+        withoutReplicas(now, (one) => one.state === 'deleting' && isAt(one, { node, pool })),
+      );
+    }
+  }
+
+  /** Marked data without any record may be the only copy, so it stays, and is reported (volumes/upkeep/orphaned-items.ts). */
+  async #tidyRemoved(
+    ctx: Ctx,
+    marked: readonly MovedReplica[],
+    received: readonly ReplicaKey[],
+  ): Promise<void> {
+    const { records } = this.#deps;
+    const isRemoved = async (id: string) => !records.hasRecordOf(id) && (await records.isGone(ctx, id));
+    for (const one of received) if (await isRemoved(one.volumeId)) await this.#discard(ctx, one);
+    for (const moved of marked) {
+      const deleted = records.trash.get(moved.volumeId)?.volume;
+      if (deleted) await this.#deleteIfReplaced(ctx, deleted, moved);
+    }
+  }
+}

@@ -1,0 +1,91 @@
+/** Compares the files of a project with its containers. These functions only read their arguments. */
+import { labelsOf } from '../../lib/container-labels.js';
+import type { Configuration, Deployment, SavedContainer, SavedFile, Service } from './manifest.js';
+import { HASH_LABEL } from './saved-container.js';
+
+/** Returns the services whose containers were created from other files or variables. None if that is unknown. */
+export function servicesNotDescribed(
+  { services }: Configuration,
+  containers: readonly SavedContainer[],
+): string[] {
+  const differing = containers.filter((container) =>
+    services?.some((service) => service.name === container.service && hasOtherHash(container, service)),
+  );
+  return [...new Set(differing.map(({ service }) => service))];
+}
+
+function hasOtherHash({ spec }: SavedContainer, { hash, hasComparableHash }: Service): boolean {
+  return hasComparableHash && labelsOf(spec)[HASH_LABEL] !== hash;
+}
+
+/**
+ * Returns the candidate that describes the most containers; of equal ones, the first. Files are edited before `compose up` runs, and
+ * a run can fail, so neither the files on the disk nor the newest copy need to be those of the containers.
+ */
+export function bestDescription(
+  candidates: readonly [Deployment, ...Deployment[]],
+  containers: readonly SavedContainer[],
+): Deployment {
+  const score = ({ services }: Deployment) =>
+    containers.filter((container) =>
+      services?.some((service) => service.name === container.service && !hasOtherHash(container, service)),
+    ).length;
+  return candidates.reduce((best, candidate) => (score(candidate) > score(best) ? candidate : best));
+}
+
+/**
+ * Returns the services that Compose will create, create again or no longer know.
+ * @param last what the previous `compose up` was given; it decides where no container does
+ */
+export function changedServices(
+  next: Deployment,
+  last: Deployment | undefined,
+  containers: readonly SavedContainer[],
+): string[] {
+  const isChanged = (service: Service) => {
+    const imageId = imageIdOf(next, service);
+    // Compose may leave the container of a service with a profile as it is, however often it runs.
+    if (!service.isDefault && last) return !isSameIn(last, service, imageId);
+    const own = containers.filter((container) => container.service === service.name);
+    if (own.some((container) => hasOtherHash(container, service) || container.image.id !== imageId))
+      return true;
+    if (own.length > 0 ? service.hasComparableHash : containers.length > 0) return own.length === 0;
+    return last === undefined || !isSameIn(last, service, imageId);
+  };
+  const services = next.services ?? [];
+  const dropped = (last?.services ?? []).filter(({ name }) => !services.some((one) => one.name === name));
+  return [...services.filter(isChanged), ...dropped].map(({ name }) => name);
+}
+
+/** True if two deployments have the same services with the same images. */
+export function areSameServices(one: Deployment, other: Deployment): boolean {
+  return (
+    one.services?.length === other.services?.length &&
+    one.services?.every((service) => isSameIn(other, service, imageIdOf(one, service))) === true
+  );
+}
+
+/** True if the containers have the same names, images and configurations. Their IDs can differ. */
+export function areSameContainers(one: readonly SavedContainer[], other: readonly SavedContainer[]): boolean {
+  const describe = (containers: readonly SavedContainer[]) =>
+    containers
+      .map(({ name, image, spec }) => JSON.stringify([name, image.id, labelsOf(spec)[HASH_LABEL]]))
+      .toSorted();
+  return describe(one).join() === describe(other).join();
+}
+
+/** Returns the paths of the wanted files that have another content among the present ones, or are missing there. */
+export function differingFiles(wanted: readonly SavedFile[], present: readonly SavedFile[]): string[] {
+  const differs = ({ copy, path }: SavedFile) =>
+    present.find((one) => one.path === path)?.copy?.base64 !== copy?.base64;
+  return wanted.filter(differs).map(({ path }) => path);
+}
+
+function isSameIn(deployment: Deployment, service: Service, imageId: string | undefined): boolean {
+  const before = deployment.services?.find(({ name }) => name === service.name);
+  return before?.hash === service.hash && imageIdOf(deployment, before) === imageId;
+}
+
+function imageIdOf({ images }: Deployment, { image }: Service): string | undefined {
+  return images.find(({ reference }) => reference === image)?.id;
+}

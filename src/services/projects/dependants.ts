@@ -1,0 +1,39 @@
+/**
+ * Finds the containers that Compose restarts with a service that it replaces: those with `links`, `network_mode: service:NAME`, or
+ * `restart: true` in `depends_on`. Compose 5 stops them without waiting for the provider.
+ */
+import type { Ctx } from '../../context.js';
+import { asObject, asText } from '../../lib/json.js';
+import type { ProjectDeps } from './deps.js';
+import type { ProjectObjects, SavedContainer } from './manifest.js';
+import { dependenciesOf } from './saved-container.js';
+
+/** Compose stops them as it calls the provider, which may then wait for an earlier operation. */
+const JUST_STOPPED_MS = 60_000;
+
+/** Returns those that run or have only just stopped. A rollback must start them, and so must a snapshot that fails. */
+export async function restartedDependants(
+  ctx: Ctx,
+  { engine }: Pick<ProjectDeps, 'engine'>,
+  containers: readonly SavedContainer[],
+  replaced: readonly SavedContainer[],
+): Promise<SavedContainer[]> {
+  const hasJustStopped = async ({ id }: SavedContainer) => {
+    const { FinishedAt } = asObject((await engine.inspect(ctx, 'containers', id))?.['State']);
+    return Math.abs(Date.now() - Date.parse(asText(FinishedAt))) < JUST_STOPPED_MS;
+  };
+  const found: SavedContainer[] = [];
+  for (const container of containers) {
+    if (!dependenciesOf(container, replaced).some(({ restartsWithIt }) => restartsWithIt)) continue;
+    if (container.wasRunning || (await hasJustStopped(container))) found.push(container);
+  }
+  return found;
+}
+
+/** Returns the objects as they were before Compose stopped these containers. */
+export function withRunning(objects: ProjectObjects, ran: readonly SavedContainer[]): ProjectObjects {
+  const containers = objects.containers.map((one) =>
+    ran.includes(one) ? { ...one, wasRunning: true } : one,
+  );
+  return { ...objects, containers };
+}

@@ -1,0 +1,37 @@
+/** What the code for projects needs from the rest of the plugin. */
+import type { Ctx } from '../../context.js';
+import type { Engine } from '../../docker/engine.js';
+import type { ProjectEngine } from '../../docker/project-engine.js';
+import type { Operations } from '../../operations/operations.js';
+import type { RollbackRequest } from '../snapshots/rollbacks.js';
+import type { SnapshotService } from '../snapshots/snapshot-service.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
+import type { Liveness } from '../../volumes/records/liveness.js';
+import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-records.js';
+import type { ManifestFiles } from './manifest-files.js';
+import type { OwnEvents } from '../../docker/own-events.js';
+
+/** The parts that all files of this folder use. */
+export interface ProjectDeps {
+  /** This host. */
+  readonly node: string;
+  readonly engine: ProjectEngine;
+  readonly containers: Pick<Engine, 'containers' | 'volumeUsers'>;
+  readonly files: ManifestFiles;
+  readonly records: VolumeRecords;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly operations: Operations;
+  readonly events: Pick<OwnEvents, 'note'>;
+  readonly snapshots: Pick<SnapshotService, 'begin' | 'checkSpace' | 'estimate' | 'list' | 'remove'>;
+  readonly beginRollback: (ctx: Ctx, request: RollbackRequest) => Promise<OperationRecord>;
+  /**
+   * Restores the volume with this ID from the trash.
+   * @throws `not_found`
+   */
+  readonly restoreVolume: (ctx: Ctx, id: string, name: string) => Promise<unknown>;
+  /**
+   * Gives a volume another name.
+   * @throws `conflict` if the name is taken; `in_use`
+   */
+  readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
+}

@@ -1,0 +1,142 @@
+/** Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own tags back. */
+import type { Ctx } from '../../context.js';
+import { hasCode } from '../../errors.js';
+import { asText, type JsonObject } from '../../lib/json.js';
+import type { ProjectDeps } from './deps.js';
+import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
+import { changeShared } from './shared-objects.js';
+
+type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
+type EngineDeps = Pick<ProjectDeps, 'engine'>;
+
+/** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
+export type IsTagKept = (tagged: JsonObject, wanting: JsonObject) => boolean;
+
+/** The engine, and which images keep their tags. By default, none does. */
+export interface TaggingDeps extends EngineDeps {
+  readonly isTagKept?: IsTagKept;
+}
+
+/** The images of snapshots. */
+const KEPT = 'openebs-kept';
+/** The images of the last `compose up`. */
+const DEPLOYED = 'openebs-deployed';
+/** The images that another host has sent, until they have other tags. */
+const SENT = 'openebs-sent';
+
+/** The tags of one project in one repository. */
+interface TagSet {
+  readonly repository: string;
+  readonly project: string;
+}
+
+/** The name of a project has no dot, so no project's tags begin like those of another. */
+function prefixOf({ repository, project }: TagSet): string {
+  return `${repository}:${project}.`;
+}
+
+function tagOf(set: TagSet, { id }: SavedImage): string {
+  return prefixOf(set) + id.replace('sha256:', '').slice(0, 12);
+}
+
+async function addTags(
+  ctx: Ctx,
+  { engine }: EngineDeps,
+  set: TagSet,
+  images: readonly SavedImage[],
+): Promise<void> {
+  for (const image of images)
+    if (await engine.inspect(ctx, 'images', image.id)) await engine.tag(ctx, image.id, tagOf(set, image));
+}
+
+/** The engine then deletes images that have no other tag. */
+async function removeOtherTags(
+  ctx: Ctx,
+  { engine }: EngineDeps,
+  set: TagSet,
+  images: readonly SavedImage[],
+): Promise<void> {
+  const needed = images.map((image) => tagOf(set, image));
+  const tags = (await engine.tagsOf(ctx, set.repository)).filter((tag) => tag.startsWith(prefixOf(set)));
+  for (const tag of tags.filter((one) => !needed.includes(one)))
+    await engine.remove(ctx, 'images', tag).catch((reason: unknown) => {
+      // A container uses the image, and this is its last tag. The next call tries again.
+      if (!hasCode(reason, 'conflict')) throw reason;
+    });
+}
+
+/** Tags the images of a snapshot that still exist. The snapshots of a project share the tag of an image. */
+export function keepImages(ctx: Ctx, deps: Deps, manifest: Manifest): Promise<void> {
+  return addTags(ctx, deps, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
+}
+
+/** Removes the tags that no snapshot of the project needs. */
+export async function releaseImages(ctx: Ctx, deps: Deps, project: string): Promise<void> {
+  const { manifests, damaged } = await deps.files.list(project);
+  if (damaged.length > 0) return;
+  const needed = manifests.filter(({ state }) => state !== 'removing').flatMap(imagesOf);
+  await removeOtherTags(ctx, deps, { repository: KEPT, project }, needed);
+}
+
+/**
+ * Records what `compose up` is about to apply, and keeps its images for the snapshot before the next update. That snapshot would come
+ * too late: with the containerd image store, a build deletes the image whose tag it takes, even while a container uses it.
+ */
+export async function recordDeployment(
+  ctx: Ctx,
+  deps: Deps,
+  project: string,
+  deployment: Deployment,
+): Promise<void> {
+  const set = { repository: DEPLOYED, project };
+  await addTags(ctx, deps, set, deployment.images);
+  await deps.files.addDeployment(project, deployment);
+  await removeOtherTags(ctx, deps, set, deployment.images);
+}
+
+/** Forgets what `compose up` has applied on this host, and removes the tags of its images. */
+export async function forgetDeployments(ctx: Ctx, deps: Deps, project: string): Promise<void> {
+  await removeOtherTags(ctx, deps, { repository: DEPLOYED, project }, []);
+  await deps.files.deleteDeployments(project);
+}
+
+/** Returns the tag that an image gets on the host to which it is sent. */
+export function sentTagOf(project: string, image: SavedImage): string {
+  return tagOf({ repository: SENT, project }, image);
+}
+
+/** Removes those tags, and with them the images that nothing else needs. */
+export function releaseSentImages(ctx: Ctx, deps: EngineDeps, project: string): Promise<void> {
+  return removeOtherTags(ctx, deps, { repository: SENT, project }, []);
+}
+
+/** Gives the images of a snapshot that still exist their tags back. */
+export async function restoreReferences(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  manifest: Pick<Manifest, 'containers' | 'deployment'>,
+): Promise<void> {
+  const byReference = new Map(imagesOf(manifest).map((image) => [image.reference, image]));
+  for (const image of byReference.values())
+    if (await deps.engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
+}
+
+/**
+ * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
+ * another image keeps the tag.
+ */
+export function restoreReference(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { id, reference }: SavedImage,
+): Promise<string> {
+  const { engine, isTagKept } = deps;
+  return changeShared(ctx, engine, `tag ${reference}`, async () => {
+    const current = await engine.inspect(ctx, 'images', reference);
+    if (asText(current?.['Id']) === id) return reference;
+    if (reference.includes('@')) return id;
+    if (current && isTagKept?.(current, (await engine.inspect(ctx, 'images', id)) ?? {})) return id;
+    await engine.tag(ctx, id, reference);
+    return reference;
+  });
+}

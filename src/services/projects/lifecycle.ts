@@ -1,0 +1,172 @@
+/** Stops and starts containers of a project as Compose does: side by side, and in the order of their dependencies. */
+import type { Ctx } from '../../context.js';
+import type { ProjectEngine } from '../../docker/project-engine.js';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { asObject, asText, type JsonObject } from '../../lib/json.js';
+import { sleep } from '../../lib/sleep.js';
+import type { SavedContainer } from './manifest.js';
+import { dependenciesOf, isRunning } from './saved-container.js';
+
+const HEALTH_POLL_MS = 100;
+const SETTLE_POLL_MS = 500;
+/** An application may exit until its database answers. Docker's pauses before this many restarts add up to about 25 s. */
+const MOST_RESTARTS = 8;
+
+/** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
+export async function stopContainers(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  // The engine goes on with a stop whose caller is gone. An undo would find the container running, and would not start it again.
+  const lasting = { ...ctx, signal: new AbortController().signal };
+  const stops = new Map<SavedContainer, Promise<void>>();
+  for (const container of containers.toReversed()) {
+    const dependants = [...stops].filter(([other]) => dependenciesOf(other, [container]).length > 0);
+    const stop = async () => {
+      await Promise.all(dependants.map(([, stopped]) => stopped));
+      ctx.signal.throwIfAborted();
+      await engine.stop(lasting, container.name);
+      await failPoint('after project has stopped a container');
+    };
+    stops.set(container, stop());
+  }
+  await allEnded(stops.values());
+}
+
+/** Starts each container that ran after those that it depends on. If one fails, it still starts the others, and then rejects. */
+export async function startContainers(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  const starts = new Map<SavedContainer, Promise<void>>();
+  const awaitDependencies = async (container: SavedContainer): Promise<void> => {
+    const earlier = containers.slice(0, containers.indexOf(container));
+    for (const { container: other, mustBeHealthy } of dependenciesOf(container, earlier)) {
+      // An application often depends on its database only through a migration, which has ended and does not start again.
+      await (starts.get(other)?.catch(() => undefined) ?? awaitDependencies(other));
+      if (mustBeHealthy) await untilHealthIsKnown(ctx, engine, other.name);
+    }
+  };
+  for (const container of containers.filter(({ wasRunning }) => wasRunning)) {
+    const start = async () => {
+      await awaitDependencies(container);
+      if (!isRunning(await engine.inspect(ctx, 'containers', container.name)))
+        await engine.start(ctx, container.name);
+      await failPoint('after project has started a container');
+    };
+    starts.set(container, start());
+  }
+  await allEnded(starts.values());
+}
+
+/** The retries of the health check limit this. A container that is unhealthy keeps no other one from starting: both ran before. */
+async function untilHealthIsKnown(ctx: Ctx, engine: ProjectEngine, name: string): Promise<void> {
+  for (;;) {
+    const inspected = await engine.inspect(ctx, 'containers', name);
+    const { Health, Restarting } = asObject(inspected?.['State']);
+    if (!isRunning(inspected) || Restarting === true || asObject(Health)['Status'] !== 'starting') return;
+    await sleep(HEALTH_POLL_MS, ctx.signal);
+  }
+}
+
+/** Rejects only when nothing is in progress any more, so that a step that cleans up sees the final state. */
+async function allEnded(promises: Iterable<Promise<void>>): Promise<void> {
+  const results = await Promise.allSettled(promises);
+  const failure = results.find((result) => result.status === 'rejected');
+  if (failure) throw failure.reason;
+}
+
+/** Starts those of the containers that ran and still exist. For an operation that has stopped them in vain. */
+export async function startAgain(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  const stopped = await stillStopped(ctx, engine, containers);
+  const all = containers.map((one) => ({ ...one, wasRunning: stopped.includes(one) }));
+  await startContainers(ctx, engine, all);
+}
+
+/** Returns those of the containers that ran, still exist, and do not run now. */
+export async function stillStopped(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<SavedContainer[]> {
+  const stopped: SavedContainer[] = [];
+  for (const container of containers.filter(({ wasRunning }) => wasRunning)) {
+    const inspected = await engine.inspect(ctx, 'containers', container.id);
+    if (inspected !== null && !isRunning(inspected)) stopped.push(container);
+  }
+  return stopped;
+}
+
+/**
+ * Takes their restart policies from containers, or gives the saved ones back. An engine that restarts also starts stopped containers:
+ * always with the policy `always`, and with `on-failure` if their stop has left an exit code.
+ */
+export async function switchRestartPolicies(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+  to: 'off' | 'on',
+): Promise<void> {
+  for (const { id, spec } of containers) {
+    const saved = asObject(asObject(spec['HostConfig'])['RestartPolicy']);
+    if (!['', 'no'].includes(asText(saved['Name'])) && (await engine.inspect(ctx, 'containers', id)))
+      await engine.setRestartPolicy(ctx, id, to === 'on' ? saved : { Name: 'no' });
+  }
+}
+
+/** Returns the names of the containers that wait for a restart, or are unhealthy. */
+export async function troubledContainers(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<string[]> {
+  const names: string[] = [];
+  for (const { name } of containers) {
+    const { Health, Restarting } = asObject((await engine.inspect(ctx, 'containers', name))?.['State']);
+    if (Restarting === true || asObject(Health)['Status'] === 'unhealthy') names.push(name);
+  }
+  return names;
+}
+
+/**
+ * Waits until containers that have just started are healthy, and none of them has restarted for some time.
+ * @throws `conflict` if one exits for good, keeps restarting, or is unhealthy
+ */
+export async function untilSettled(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+  settleMs: number,
+): Promise<void> {
+  let [lastStarts, quietSince] = ['', performance.now()];
+  while (containers.length > 0) {
+    const states: JsonObject[] = [];
+    for (const { name } of containers)
+      states.push(checkedState(name, await engine.inspect(ctx, 'containers', name)));
+    const starts = states.map(({ StartedAt }) => asText(StartedAt)).join();
+    const isRestarting = states.some(({ Restarting }) => Restarting === true);
+    if (isRestarting || starts !== lastStarts) [lastStarts, quietSince] = [starts, performance.now()];
+    const isStarting = isRestarting || states.some(({ Health }) => asObject(Health)['Status'] === 'starting');
+    if (!isStarting && performance.now() - quietSince >= settleMs) return;
+    await sleep(SETTLE_POLL_MS, ctx.signal);
+    ctx.signal.throwIfAborted();
+  }
+}
+
+function checkedState(name: string, inspected: JsonObject | null): JsonObject {
+  const failure = (what: string) => new AppError('conflict', `container ${name} ${what}`);
+  if (inspected === null) throw failure('was removed');
+  const state = asObject(inspected['State']);
+  if (!isRunning(inspected)) throw failure(`has exited with code ${String(state['ExitCode'])}`);
+  if (Number(inspected['RestartCount']) >= MOST_RESTARTS) throw failure('keeps restarting');
+  if (state['Restarting'] !== true && asObject(state['Health'])['Status'] === 'unhealthy')
+    throw failure('is unhealthy');
+  return state;
+}

@@ -1,0 +1,155 @@
+/** Keeps the manifests of project snapshots on this host, in files that only root can read. */
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { AppError } from '../../errors.js';
+import { readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { parseJson } from '../../lib/json.js';
+import { type Deployment, deploymentShape, type Manifest, manifestShape } from './manifest.js';
+
+const PREFIX = 'snapshot-';
+const SUFFIX = '.json';
+const DEPLOYMENTS = 'deployments.json';
+const MOVE = 'move.json';
+const INTERRUPTED = 'interrupted-rollback.json';
+/** Each `compose up` that fails adds one. The one that made the containers must still be there afterwards. */
+const KEPT_DEPLOYMENTS = 10;
+
+const interruptedShape = z.object({
+  operation: z.string(),
+  snapshot: z.string(),
+  keptAs: z.string(),
+  firstKeptAs: z.string().optional(),
+});
+/** A rollback that has ended without its command, which restores the files. */
+export type InterruptedRollback = z.infer<typeof interruptedShape>;
+
+/** What a directory of a project holds. */
+export interface ProjectFiles {
+  /** The oldest is first. */
+  readonly manifests: readonly Manifest[];
+  /** The names of snapshots whose manifest cannot be read. */
+  readonly damaged: readonly string[];
+}
+
+/** Reads and writes the files of all projects. The caller checks the names, and changes one project at a time. */
+export class ManifestFiles {
+  readonly #directory: string;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Returns the projects that have a directory. */
+  async projects(): Promise<string[]> {
+    return (await unlessMissing(readdir(this.#directory))) ?? [];
+  }
+
+  /** Reads all manifests of a project, in any state. */
+  async list(project: string): Promise<ProjectFiles> {
+    const files = (await unlessMissing(readdir(path.join(this.#directory, project)))) ?? [];
+    const manifests: Manifest[] = [];
+    const damaged: string[] = [];
+    for (const file of files.filter((one) => one.startsWith(PREFIX) && one.endsWith(SUFFIX))) {
+      const text = await this.#text(project, file);
+      // The error of a parser could quote a password from the file.
+      const { data } = manifestShape.safeParse(parseJson(text ?? ''));
+      if (data) manifests.push(data);
+      else if (text !== null) damaged.push(file.slice(PREFIX.length, -SUFFIX.length));
+    }
+    return { manifests: manifests.toSorted((one, other) => one.sequence - other.sequence), damaged };
+  }
+
+  /** Reads one manifest. Returns null if it is missing or damaged. */
+  async find(project: string, name: string): Promise<Manifest | null> {
+    const text = await this.#text(project, fileOf(name));
+    return manifestShape.safeParse(parseJson(text ?? '')).data ?? null;
+  }
+
+  /**
+   * Reads a manifest that an operation has written before.
+   * @throws `conflict` if it is missing or damaged
+   */
+  async get(project: string, name: string): Promise<Manifest> {
+    const manifest = await this.find(project, name);
+    if (manifest) return manifest;
+    throw new AppError(
+      'conflict',
+      `the file of snapshot ${name} in /var/lib/openebs/projects/${project} is missing or damaged: use another snapshot`,
+    );
+  }
+
+  /** Writes a manifest atomically. */
+  save(manifest: Manifest): Promise<void> {
+    return this.#write(manifest.project, fileOf(manifest.name), manifest);
+  }
+
+  /** Deletes a manifest if it exists. */
+  delete(project: string, name: string): Promise<void> {
+    return rm(path.join(this.#directory, project, fileOf(name)), { force: true });
+  }
+
+  /** Returns what the last runs of `compose up` have applied or tried to apply, the newest first. */
+  async deployments(project: string): Promise<Deployment[]> {
+    const text = await this.#text(project, DEPLOYMENTS);
+    return z.array(deploymentShape).safeParse(parseJson(text ?? '')).data ?? [];
+  }
+
+  /** Records the newest deployment. */
+  async addDeployment(project: string, deployment: Deployment): Promise<void> {
+    const newest = JSON.stringify(deploymentShape.parse(deployment));
+    const others = (await this.deployments(project)).filter((one) => JSON.stringify(one) !== newest);
+    await this.#write(project, DEPLOYMENTS, [deployment, ...others].slice(0, KEPT_DEPLOYMENTS));
+  }
+
+  /** Forgets all deployments. */
+  deleteDeployments(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, DEPLOYMENTS), { force: true });
+  }
+
+  /** Reads what `saveMove` has written. Returns null if the project is not moving. */
+  findMove<Plan>(project: string, shape: z.ZodType<Plan>): Promise<Plan | null> {
+    const damaged = `/var/lib/openebs/projects/${project}/${MOVE} is damaged: make sure that only one host has the project, and delete the file`;
+    return readJsonFile(path.join(this.#directory, project, MOVE), shape, damaged);
+  }
+
+  /** Writes the plan for the move of a project atomically. */
+  saveMove(project: string, plan: object): Promise<void> {
+    return this.#write(project, MOVE, plan);
+  }
+
+  /** Deletes that plan if it exists. */
+  deleteMove(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, MOVE), { force: true });
+  }
+
+  /** Returns null if the last rollback was not interrupted. */
+  async findInterruptedRollback(project: string): Promise<InterruptedRollback | null> {
+    return interruptedShape.safeParse(parseJson((await this.#text(project, INTERRUPTED)) ?? '')).data ?? null;
+  }
+
+  /** Notes an interrupted rollback. */
+  saveInterruptedRollback(project: string, rollback: InterruptedRollback): Promise<void> {
+    return this.#write(project, INTERRUPTED, rollback);
+  }
+
+  /** Deletes that note if it exists. */
+  deleteInterruptedRollback(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, INTERRUPTED), { force: true });
+  }
+
+  #text(project: string, file: string): Promise<string | null> {
+    return unlessMissing(readFile(path.join(this.#directory, project, file), 'utf8'));
+  }
+
+  async #write(project: string, file: string, value: object): Promise<void> {
+    const directory = path.join(this.#directory, project);
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await removeUnfinished(directory);
+    await writeFileAtomic(path.join(directory, file), JSON.stringify(value));
+  }
+}
+
+function fileOf(name: string): string {
+  return `${PREFIX}${name}${SUFFIX}`;
+}

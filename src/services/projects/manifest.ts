@@ -1,0 +1,187 @@
+/** What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into shared state or a log. */
+import { z } from 'zod';
+import { AppError } from '../../errors.js';
+import { quote } from '../../lib/text.js';
+
+const jsonObject = z.record(z.string(), z.unknown()).readonly();
+
+const rights = z.object({ mode: z.int(), uid: z.int(), gid: z.int() });
+
+const savedFile = z.object({
+  /** Absolute, as Compose names it. */
+  path: z.string(),
+  /** Without symbolic links. */
+  realPath: z.string(),
+  /** Null: the file does not exist. Compose would read it if it did. */
+  copy: rights.extend({ base64: z.string(), directory: rights }).nullable(),
+});
+/** A file of a project. */
+export type SavedFile = z.infer<typeof savedFile>;
+
+const service = z.object({
+  name: z.string(),
+  /** What Compose writes into the label `config-hash` of the service's containers. */
+  hash: z.string(),
+  /** False if the label also depends on the ID of another container, so that it never equals `hash`. */
+  hasComparableHash: z.boolean(),
+  /** The reference in the Compose file, such as `postgres:18`. */
+  image: z.string(),
+  /** True if a plain `compose up` gives it a container: it has no profile, and is not scaled to 0. */
+  isDefault: z.boolean(),
+  /** Where Compose copies secrets and configs into its containers, because they come from no file that it could mount. */
+  copiedPaths: z.array(z.string()),
+});
+/** A service, as Compose understands it from the files. */
+export type Service = z.infer<typeof service>;
+
+/** Checks a `Configuration`. */
+export const configurationShape = z.object({
+  source: z.object({
+    directory: z.string(),
+    files: z.array(z.string()).readonly(),
+    envFiles: z.array(z.string()).readonly(),
+  }),
+  files: z.array(savedFile),
+  /** Null if the command could not ask Compose. */
+  services: z.array(service).nullable(),
+  /** Docker's names of the volumes in the files. */
+  volumes: z.array(z.string()),
+});
+/** The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them. */
+export type Configuration = z.infer<typeof configurationShape>;
+
+const image = z.object({
+  reference: z.string(),
+  id: z.string(),
+  /** What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry is known to have it. */
+  digest: z.string().optional(),
+});
+/** An image, with the reference by which a project uses it. */
+export type SavedImage = z.infer<typeof image>;
+
+/** Checks a `Deployment`. */
+export const deploymentShape = configurationShape.extend({ images: z.array(image) });
+/** A configuration, with the images that its references meant at that time. */
+export type Deployment = z.infer<typeof deploymentShape>;
+
+const container = z.object({
+  id: z.string(),
+  name: z.string(),
+  service: z.string(),
+  image,
+  wasRunning: z.boolean(),
+  /** The body of a request that creates it again. */
+  spec: jsonObject,
+  /** The files at the `copiedPaths` of its service, each as a tar archive. */
+  copiedFiles: z.array(z.object({ path: z.string(), base64: z.string() })),
+});
+/** Checks a `SavedContainer`. */
+export const savedContainerShape = container;
+/** A container of a project. */
+export type SavedContainer = z.infer<typeof container>;
+
+/** Checks a `SavedNetwork`. */
+export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: jsonObject });
+/** A network to which containers of a project are connected. */
+export type SavedNetwork = z.infer<typeof savedNetworkShape>;
+
+const volume = z.object({
+  name: z.string(),
+  /** The ID of an openebs volume; null if its data is not kept, because another driver or project has it. */
+  id: z.string().nullable(),
+  /** True if a container of the project mounts it. */
+  isMounted: z.boolean(),
+  /** A rollback has left its data alone, and had no room for its snapshot. The way back takes the volume as it is then. */
+  lacksSnapshot: z.boolean().optional(),
+  spec: jsonObject,
+});
+/** A volume of a project. */
+export type SavedVolume = z.infer<typeof volume>;
+
+/** Checks a `Manifest`. */
+export const manifestShape = z.object({
+  schema: z.literal(1),
+  project: z.string(),
+  /** The snapshots of its volumes have the same name. */
+  name: z.string(),
+  /** Orders the snapshots of a project, because the clock can be set back. */
+  sequence: z.int(),
+  /** update: taken by the provider service. rollback: the state that a rollback has replaced. */
+  kind: z.enum(['manual', 'update', 'rollback']),
+  /** RFC 3339. */
+  createdAt: z.string(),
+  /** Users see only complete ones. The others tell the next process what to clean up. */
+  state: z.enum(['draft', 'complete', 'removing']),
+  /** Each comes after those that it depends on. */
+  containers: z.array(container),
+  networks: z.array(savedNetworkShape),
+  volumes: z.array(volume),
+  /**
+   * Only in the kind `rollback`: the volumes that it has brought back into the project, by the names that they had then. They have a
+   * snapshot of this name too, but are no part of the state that this manifest describes.
+   */
+  incoming: z.array(volume).optional(),
+  /** Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get no snapshot. */
+  finished: z.array(volume).optional(),
+  deployment: deploymentShape,
+  /** What a rollback cannot bring back, for users. */
+  notes: z.array(z.string()),
+  /** Only in the draft of an update: what Compose is about to apply. */
+  next: deploymentShape.optional(),
+});
+/** A project snapshot. */
+export type Manifest = z.infer<typeof manifestShape>;
+
+/** The objects of a project in the engine. */
+export type ProjectObjects = Pick<Manifest, 'containers' | 'networks' | 'volumes'>;
+
+/** Returns the names of the openebs volumes. */
+export function ownVolumeNames({ volumes }: Pick<Manifest, 'volumes'>): string[] {
+  return volumes.filter(({ id }) => id !== null).map(({ name }) => name);
+}
+
+/** Returns the openebs volumes that have a snapshot with the name of the manifest. */
+export function volumesWithSnapshot({
+  volumes,
+  incoming = [],
+}: Pick<Manifest, 'volumes' | 'incoming'>): SavedVolume[] {
+  return [...volumes, ...incoming].filter(({ id, lacksSnapshot }) => id !== null && lacksSnapshot !== true);
+}
+
+/**
+ * Returns the images that a rollback needs. The last one with a reference is the one that the tag must mean. Containers can differ
+ * in that: a stopped service with a profile keeps its image through many updates.
+ */
+export function imagesOf({
+  containers,
+  deployment,
+}: Pick<Manifest, 'containers' | 'deployment'>): SavedImage[] {
+  const hadTag = ({ image: { id, reference } }: SavedContainer) =>
+    Number(deployment.images.some((one) => one.id === id && one.reference === reference));
+  const used = containers
+    .toSorted(
+      (one, other) => hadTag(one) - hadTag(other) || Number(one.wasRunning) - Number(other.wasRunning),
+    )
+    .map((one) => one.image);
+  const unused = deployment.images.filter(
+    ({ reference }) => !used.some((one) => one.reference === reference),
+  );
+  return [...unused, ...used];
+}
+
+/** True for a name that Compose allows, and that fits into a path and a tag. */
+export function isProjectName(name: string): boolean {
+  return /^[a-z0-9][a-z0-9_-]{0,99}$/.test(name);
+}
+
+/**
+ * Checks the name of a project, and returns it.
+ * @throws `invalid_argument`
+ */
+export function parseProjectName(name: string): string {
+  if (isProjectName(name)) return name;
+  throw new AppError(
+    'invalid_argument',
+    `invalid project name ${quote(name)}: use the name that "docker compose ls" shows, with at most 100 characters`,
+  );
+}

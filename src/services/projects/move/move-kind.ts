@@ -1,0 +1,260 @@
+/**
+ * The operation that moves a project to another host. The old host runs all of it, and uses the engine of the new one.
+ *
+ * INVARIANTS
+ * - The containers of the old host are stopped, and have no restart policy, before the new host gets any.
+ * - They start again only after the engine of the new host has confirmed that it has none, or after that host has left the cluster.
+ * - A project that somebody has updated on the new host stays there: the old containers may not understand its data any more.
+ * - The old containers are removed only after the project has run on the new host. Until then they keep their logs and their own files.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { few } from '../../../lib/text.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../../../operations/operation.js';
+import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
+import { startContainers, stopContainers, switchRestartPolicies, untilSettled } from '../lifecycle.js';
+import { imagesOf, type SavedContainer } from '../manifest.js';
+import { observeContainers } from '../observation.js';
+import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
+import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/parcel.js';
+import { introduceVolumes } from '../sending/volume-labels.js';
+import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
+import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
+import { isUpdatedThere } from './changes.js';
+import {
+  findPlan,
+  makePlan,
+  type MoveDeps,
+  type Plan,
+  PROJECT_GATHERING,
+  PROJECT_MOVE,
+  retryLater,
+  savePlan,
+} from './plan.js';
+import { runHere, undoMove } from './undo.js';
+import { checkVolumeMoves, copyVolumes, finishVolumes, LAST_PASS } from './volume-moves.js';
+
+/** Checks the parameters. */
+export const moveParameters = z.object({ project: z.string(), node: z.string() });
+/** The project, and its new host. */
+export type MoveParameters = z.infer<typeof moveParameters>;
+
+type Running = RunningOperation<MoveParameters>;
+type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
+
+/** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has arrived. */
+function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<MoveParameters> {
+  return (name, work) => ({
+    name,
+    async run(ctx, operation) {
+      const { project, node } = operation.parameters;
+      const plan = await findPlan(deps, project);
+      if (plan?.node !== node)
+        throw new AppError(
+          'conflict',
+          `the plan for this move of project ${project} no longer exists: repeat the command`,
+        );
+      rejectIfRemoved(deps, plan);
+      if (plan.phase !== 'arrived') await work(ctx, deps, plan, operation);
+    },
+  });
+}
+
+/** Creates the kind that moves a project to another host. */
+export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
+  const step = stepMaker(deps);
+  return {
+    name: PROJECT_MOVE,
+    parameters: moveParameters,
+    steps: [
+      step('copying the images', prepare),
+      step('copying the volumes', copyVolumes),
+      step('stopping the containers', stop),
+      step(LAST_PASS, finishVolumes),
+      step('starting the containers', start),
+      {
+        name: 'cleaning up the old host',
+        isPointOfNoReturn: true,
+        run: (ctx, { parameters }) => leave(ctx, deps, parameters),
+      },
+    ],
+    undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
+  };
+}
+
+/** Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all of them. */
+export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParameters> {
+  const step = stepMaker(deps);
+  return {
+    name: PROJECT_GATHERING,
+    parameters: moveParameters,
+    steps: [
+      step('copying the volumes', copyVolumes),
+      step('stopping the containers', stop),
+      step(LAST_PASS, finishVolumes),
+      { ...step('starting the containers', runHere), isPointOfNoReturn: true },
+      { name: 'finishing', run: (_ctx, { parameters }) => deps.files.deleteMove(parameters.project) },
+    ],
+    undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
+  };
+}
+
+/** Calls to such a host would be retried for ever. */
+function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
+  if (!records.isOfCluster(node))
+    throw new AppError('conflict', `host ${records.nodeName(node)} was removed from the cluster`);
+}
+
+async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+  const { parcel, node } = plan;
+  const { project } = parcel;
+  await introduceVolumes(ctx, deps, node, parcel).catch(naming(deps, plan, 'cannot move to'));
+  const { manifests } = await deps.files.list(project);
+  const [deployed] = await deps.files.deployments(project);
+  const images = [...(deployed?.images ?? []), ...[...manifests, parcel].flatMap(imagesOf)];
+  const reportProgress = operation.reportProgress.bind(operation);
+  await savePlan(deps, {
+    ...plan,
+    imageIds: await sendImages(ctx, deps, { project, node, images, reportProgress }),
+  });
+}
+
+/** The copies can take hours, so it checks everything again first. */
+async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running): Promise<void> {
+  let plan = earlier;
+  if (plan.phase === 'copying') {
+    const parcel = await packProject(ctx, deps, plan.parcel.project, plan.parcel.deployment);
+    const before = plan.parcel.containers;
+    rejectChanges([...notAmong(before, parcel.containers), ...notAmong(parcel.containers, before)]);
+    const checked = await makePlan(ctx, deps, { ...parcel, deployment: plan.parcel.deployment }, plan);
+    const portable = withoutAutomaticSubnets(
+      checked.parcel,
+      await readComposeTexts(ctx, deps, checked.parcel),
+    );
+    await checkVolumeMoves(ctx, deps, operation);
+    plan = await savePlan(deps, { ...checked, parcel: portable, imageIds: plan.imageIds, phase: 'stopping' });
+  }
+  await stopHere(ctx, deps, plan);
+}
+
+/** A removed container is no obstacle any more: `docker system prune` removes each one that the move has stopped. */
+async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+  const { project, containers } = plan.parcel;
+  rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
+  await switchRestartPolicies(ctx, deps.engine, containers, 'off');
+  await stopContainers(ctx, deps.engine, containers);
+}
+
+function notAmong(known: readonly SavedContainer[], containers: readonly SavedContainer[]): SavedContainer[] {
+  return containers.filter(({ id }) => !known.some((one) => one.id === id));
+}
+
+function rejectChanges(changed: readonly SavedContainer[]): void {
+  if (changed.length === 0) return;
+  const names = few([...new Set(changed.map(({ name }) => name))]);
+  throw new AppError(
+    'conflict',
+    `somebody has created or removed ${names} during the move: repeat the command`,
+  );
+}
+
+async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+  const { node, parcel, imageIds, mountedCopies, troubled } = plan;
+  const engine = deps.hosts.engineOf(node);
+  if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
+  // Somebody may have started a container since the stop.
+  await stopHere(ctx, deps, plan);
+  await savePlan(deps, { ...plan, phase: 'starting' });
+  try {
+    // A repeated step must not replace a file that a container there has mounted.
+    if ((await observeContainers(ctx, { ...deps, engine }, parcel.project)).containers.length === 0)
+      for (const path of mountedCopies) await copyPath(ctx, deps, node, path);
+    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(parcel));
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(parcel, imageIds)));
+    await startContainers(ctx, engine, parcel.containers);
+    const expected = parcel.containers.filter(
+      ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
+    );
+    await untilSettled(ctx, engine, expected, deps.settleMs);
+  } catch (reason) {
+    naming(deps, plan, 'does not start on')(reason);
+  }
+}
+
+/** Adds the project and its new host to an error. */
+function naming({ records }: MoveDeps, { parcel, node }: Plan, verb: string): (reason: unknown) => never {
+  return (reason) => {
+    if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+    const text = `project ${parcel.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
+    throw new AppError(reason.code, text, { cause: reason });
+  };
+}
+
+/** The containers go first: whatever fails afterwards, only one host has the project. */
+async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters): Promise<void> {
+  const plan = await findPlan(deps, project);
+  // An earlier attempt has done everything.
+  if (plan?.node !== node) return;
+  const runs = `project ${project} runs on host ${deps.records.nodeName(node)}`;
+  const retry = retryLater(`${runs}, but its move cannot finish yet`);
+  if (plan.phase !== 'arrived') await savePlan(deps, { ...plan, phase: 'arrived' }).catch(retry);
+  await removeProject(ctx, deps.engine, plan.parcel).catch(retry);
+  await failPoint('after project has left its host');
+  rejectIfRemoved(deps, plan);
+  const problems = await copyComposeFiles(ctx, deps, plan);
+  await handOverHistory(ctx, deps, plan).catch(retry);
+  await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
+  const attributes = { to: deps.records.nodeName(node) };
+  deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
+  await deps.files.deleteMove(project);
+  if (problems.length > 0)
+    throw new AppError('conflict', `${runs}, but you must copy these files yourself: ${problems.join('; ')}`);
+}
+
+/**
+ * This host may have been down for days since the survey. So it spares files that users have put there, and skips those removed here.
+ * @returns the files that it cannot copy, with the reasons. A retry would never end if their directory is read-only.
+ */
+async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node }: Plan): Promise<string[]> {
+  const isMissing = async (host: string, path: string) =>
+    (await deps.hosts.kindOf(ctx, host, path)) === 'missing';
+  const problems: string[] = [];
+  for (const path of composeCopies)
+    try {
+      if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
+        await copyPath(ctx, deps, node, path);
+    } catch (reason) {
+      if (!hasCode(reason, 'conflict', 'internal', 'no_space')) throw reason;
+      problems.push(`${path} (${reason.message.trim()})`);
+    }
+  return problems;
+}
+
+async function copyPath(ctx: Ctx, { hosts, link }: MoveDeps, node: string, path: string): Promise<void> {
+  await hosts.copyPath(ctx, node, path);
+  await link.request(ctx, node, syncRoute, [path]);
+}
+
+/** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */
+async function handOverHistory(
+  ctx: Ctx,
+  deps: MoveDeps,
+  { parcel: { project }, node, imageIds }: Plan,
+): Promise<void> {
+  for (const manifest of (await deps.files.list(project)).manifests) {
+    await sendHistory(
+      ctx,
+      deps,
+      { project, node },
+      { manifests: [withImageIds(manifest, imageIds)], deployments: [] },
+    );
+    await failPoint('after project has sent a snapshot');
+    await deps.files.delete(project, manifest.name);
+  }
+  const deployments = (await deps.files.deployments(project)).map((one) => withSentImages(one, imageIds));
+  await sendHistory(ctx, deps, { project, node }, { manifests: [], deployments });
+  await forgetDeployments(ctx, deps, project);
+  await releaseImages(ctx, deps, project);
+}

@@ -1,0 +1,98 @@
+/**
+ * What the old host knows about the move of a project. It is a file of that host, and not a checkpoint: it contains secrets, and
+ * records that are restored from a state backup must not make the host forget that the project may run elsewhere.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import type { Moves } from '../../moves/moves.js';
+import type { Liveness } from '../../../volumes/records/liveness.js';
+import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { troubledContainers } from '../lifecycle.js';
+import type { SendingDeps } from '../sending/deps.js';
+import type { Finding } from '../sending/findings.js';
+import { type Parcel, parcelShape } from '../sending/parcel.js';
+import { surveyHost, surveyOwnHost } from '../sending/survey.js';
+
+/** The name of the kind of operation. */
+export const PROJECT_MOVE = 'project move';
+
+/** The name of the kind that only moves the volumes of a project to the host on which it runs. */
+export const PROJECT_GATHERING = 'volume gathering';
+
+/** What the moves of projects need. */
+export interface MoveDeps extends SendingDeps {
+  readonly records: SendingDeps['records'] & Pick<VolumeRecords, 'current'>;
+  readonly moves: Moves;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  /** How long all containers must keep running on the new host. */
+  readonly settleMs: number;
+}
+
+const planShape = z.object({
+  /**
+   * The file names a phase before its first change.
+   * - `copying`: the project runs here.
+   * - `stopping`: its containers here may be stopped.
+   * - `starting`: the new host may have containers, too.
+   * - `arrived`: it runs there, and never starts here again.
+   */
+  phase: z.enum(['copying', 'stopping', 'starting', 'arrived']),
+  /** The new host. It is this one if only the volumes move. */
+  node: z.string(),
+  force: z.boolean(),
+  parcel: parcelShape,
+  /** The names of the containers that already kept restarting here, or were unhealthy. */
+  troubled: z.array(z.string()),
+  notes: z.array(z.string()),
+  mountedCopies: z.array(z.string()),
+  composeCopies: z.array(z.string()),
+  newVolumes: z.array(z.string()),
+  imageIds: z.record(z.string(), z.string()).readonly(),
+});
+/** The state of a move. */
+export type Plan = z.infer<typeof planShape>;
+
+/**
+ * Makes the plan for a project that has not stopped yet.
+ * @throws `conflict` with all that is in the way
+ */
+export async function makePlan(
+  ctx: Ctx,
+  deps: MoveDeps,
+  parcel: Parcel,
+  { node, force }: Pick<Plan, 'node' | 'force'>,
+): Promise<Plan> {
+  const survey = node === deps.node ? surveyOwnHost(ctx, deps, parcel) : surveyHost(ctx, deps, parcel, node);
+  const { findings, ...copies } = await survey;
+  const textsOf = (kind: Finding['kind']) =>
+    findings.filter((one) => one.kind === kind).map(({ text }) => text);
+  const losses = textsOf('loss');
+  const refused = [...textsOf('obstacle'), ...(force ? [] : losses)];
+  if (refused.length > 0) {
+    const head = `cannot move project ${parcel.project} to host ${deps.records.nodeName(node)}:`;
+    const remedy = force || losses.length === 0 ? [] : ['To move it without what is not copied, use --force'];
+    throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy].join('\n'));
+  }
+  const troubled = await troubledContainers(ctx, deps.engine, parcel.containers);
+  const notes = [...losses, ...textsOf('note')];
+  return { ...copies, phase: 'copying', node, force, parcel, troubled, notes, imageIds: {} };
+}
+
+/** Returns a handler that makes the runner retry after any error, such as a full disk. `situation` begins the message. */
+export function retryLater(situation: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new AppError('unavailable', `${situation}: ${AppError.from(cause).message}`, { cause });
+  };
+}
+
+/** Reads the plan of a project. Returns null if it has none. */
+export function findPlan({ files }: MoveDeps, project: string): Promise<Plan | null> {
+  return files.findMove(project, planShape);
+}
+
+/** Writes a plan to the disk, and returns it. */
+export async function savePlan({ files }: MoveDeps, plan: Plan): Promise<Plan> {
+  await files.saveMove(plan.parcel.project, plan);
+  return plan;
+}

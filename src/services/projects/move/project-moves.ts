@@ -1,0 +1,188 @@
+/** Begins the moves of projects, from any host. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { few } from '../../../lib/text.js';
+import type { LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { type Configuration, parseProjectName } from '../manifest.js';
+import { observeContainers, observeProject } from '../observation.js';
+import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
+import type { ProjectTurns } from '../project-turns.js';
+import { packProject } from '../sending/parcel.js';
+import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
+import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
+import {
+  findPlan,
+  makePlan,
+  type MoveDeps,
+  type Plan,
+  PROJECT_GATHERING,
+  PROJECT_MOVE,
+  savePlan,
+} from './plan.js';
+import { volumesNotOn } from './volume-moves.js';
+
+const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
+  name: 'project-move',
+  action: 'begin the move on',
+  input: z.object({ project: z.string(), node: z.string(), force: z.boolean() }),
+  output: z.object({ operation: z.string().nullable(), notes: z.array(z.string()) }),
+};
+
+/** The keys of a Compose file that name more files, or that make Compose write into containers. */
+const NEEDS_COMPOSE = /\b(env_file|secrets|configs)["']?\s*:/;
+
+/** Implements `ProjectMoveRequests`. */
+export class ProjectMoves implements ProjectMoveRequests {
+  /** The kinds of operations that the runner of this host needs. */
+  readonly kinds: readonly OperationKind[];
+  readonly #deps: MoveDeps;
+  readonly #turns: ProjectTurns;
+  /** Of two equal requests, the second one must find the operation of the first. */
+  readonly #beginnings = new KeyedMutex();
+
+  constructor(deps: MoveDeps, turns: ProjectTurns) {
+    this.#deps = deps;
+    this.#turns = turns;
+    this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
+  }
+
+  /** The parts with which this host reaches the engines of the others. */
+  get deps(): MoveDeps {
+    return this.#deps;
+  }
+
+  /** Lets other hosts move the projects of this host, and send theirs. */
+  serve(ctx: Ctx, link: LinkRoutes): void {
+    link.serveRequest(ctx, beginRoute, (caller, { input }) => this.#beginHere(caller, input));
+    serveReceiving(ctx, link, this.#deps);
+  }
+
+  async begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove> {
+    const { project, node, force } = request;
+    const running = await this.#findRunning(ctx, { project: parseProjectName(project), node });
+    if (running) return running;
+    const source = await this.#findHost(ctx, project);
+    if (source === this.#deps.node) return this.#beginHere(ctx, request);
+    return this.#deps.link.request(ctx, source, beginRoute, { project, node, force });
+  }
+
+  async #findRunning(ctx: Ctx, { project, node }: MoveParameters): Promise<BegunMove | null> {
+    const running = (await this.#deps.operations.list(ctx)).find(
+      ({ kind, state, subject }) =>
+        [PROJECT_MOVE, PROJECT_GATHERING].includes(kind) && state === 'running' && subject === project,
+    );
+    if (running === undefined) return null;
+    const to = moveParameters.parse(running.parameters).node;
+    if (to === node) return { operation: running.id, notes: [] };
+    throw new AppError(
+      'conflict',
+      `project ${project} is moving to host ${this.#deps.records.nodeName(to)}: wait, or run "docker openebs operation cancel ${running.id}"`,
+    );
+  }
+
+  /** As for Compose, a project of this host comes before one with the same name elsewhere. */
+  async #findHost(ctx: Ctx, project: string): Promise<string> {
+    const { hosts, node: own, records } = this.#deps;
+    if ((await observeContainers(ctx, this.#deps, project)).containers.length > 0) return own;
+    const { nodes, failures } = await hosts.search(ctx, project);
+    const [only, ...more] = nodes;
+    if (only !== undefined && more.length === 0) return only;
+    const names = few(nodes.map((node) => records.nodeName(node)));
+    if (only !== undefined)
+      throw new AppError(
+        'conflict',
+        `the hosts ${names} have a project ${project}: run the command on the one that you mean`,
+      );
+    const text = `no host has containers of a Compose project ${project}: check the name with "docker compose ls --all"`;
+    throw new AppError('not_found', [text, ...failures].join('. Not asked: '));
+  }
+
+  #beginHere(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove> {
+    const deps = this.#deps;
+    const { project, node } = request;
+    requireSharedEngine(deps);
+    return this.#beginnings.run(project, ctx.signal, async () => {
+      const running = await this.#findRunning(ctx, request);
+      if (running) return running;
+      return this.#turns.run(ctx, project, async () => {
+        const unfinished = await this.#findUnfinished(ctx, request);
+        if (!unfinished && (await this.#hasArrived(ctx, request)))
+          return {
+            operation: null,
+            notes: [`project ${project} is on host ${deps.records.nodeName(node)} already`],
+          };
+        const { notes } = unfinished ?? (await this.#plan(ctx, request));
+        await failPoint('before project operation');
+        const parameters = { project, node };
+        const kind = node === deps.node ? projectGatheringKind(deps) : projectMoveKind(deps);
+        const { id } = await deps.operations.begin(ctx, kind, {
+          subject: project,
+          volumes: [],
+          node: deps.node,
+          parameters,
+        });
+        return { operation: id, notes };
+      });
+    });
+  }
+
+  /** Returns the plan of a move that has stopped the project and lost its operation, for example by the restore of a state backup. */
+  async #findUnfinished(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<Plan | null> {
+    const plan = await findPlan(this.#deps, project);
+    if (plan === null || plan.phase === 'copying') return null;
+    const { containers } = await observeContainers(ctx, this.#deps, project);
+    if (!containers.every(({ id }) => plan.parcel.containers.some((one) => one.id === id))) return null;
+    if (plan.node === node) return plan;
+    const host = this.#deps.records.nodeName(plan.node);
+    throw new AppError(
+      'conflict',
+      `the move of project ${project} to host ${host} is not finished: run "docker openebs project move ${project} ${host}" first`,
+    );
+  }
+
+  /** True if this host is the wanted one, and has the containers of the project and its volumes. */
+  async #hasArrived(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<boolean> {
+    const deps = this.#deps;
+    if (node !== deps.node) return false;
+    return (await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), node)).length === 0;
+  }
+
+  async #plan(ctx: Ctx, request: ProjectMoveRequest): Promise<Plan> {
+    const deps = this.#deps;
+    const { project, node } = request;
+    if (!deps.records.isOfCluster(node))
+      throw new AppError(
+        'invalid_argument',
+        `the cluster has no host ${node}: "docker openebs node ls" lists all`,
+      );
+    const configuration = request.configuration ?? (await this.#configurationByLabels(ctx, project));
+    const parcel = await packProject(ctx, deps, project, configuration);
+    if (parcel.containers.length === 0)
+      throw new AppError(
+        'not_found',
+        `project ${project} no longer has containers on this host: repeat the command`,
+      );
+    return savePlan(deps, await makePlan(ctx, deps, parcel, request));
+  }
+
+  /** Only a command on this host can ask Compose what the files mean. For most projects, the labels of the containers say enough. */
+  async #configurationByLabels(ctx: Ctx, project: string): Promise<Configuration> {
+    const { hosts, node, records } = this.#deps;
+    const { source } = await observeContainers(ctx, this.#deps, project);
+    for (const path of source.files) {
+      if ((await hosts.kindOf(ctx, node, path)) !== 'file') continue;
+      const [file] = (await hosts.read(ctx, node, path)) ?? [];
+      const [, key] = NEEDS_COMPOSE.exec(file?.content ?? '') ?? [];
+      if (key !== undefined)
+        throw new AppError(
+          'conflict',
+          `project ${project} uses ${key}, which only Compose on its host can resolve: run the command on host ${records.nodeName(node)}`,
+        );
+    }
+    return { source, files: [], services: null, volumes: [] };
+  }
+}

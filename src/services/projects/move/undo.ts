@@ -1,0 +1,118 @@
+/** Lets a project run on its old host again after its move has failed or was canceled. It can be repeated. */
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { few } from '../../../lib/text.js';
+import type { RunningOperation } from '../../../operations/operation.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { releaseSentImages } from '../kept-images.js';
+import { startAgain, startContainers, switchRestartPolicies } from '../lifecycle.js';
+import { observeContainers, observeProject } from '../observation.js';
+import { sparingNewerTags } from '../sending/images.js';
+import { mountedVolumesOf, removeProject, unpackProject } from '../sending/parcel.js';
+import { untilMountable } from '../sending/routes.js';
+import { isUpdated } from './changes.js';
+import { findPlan, type MoveDeps, type Plan, retryLater, savePlan } from './plan.js';
+import { endVolumeMoves, volumesNotOn } from './volume-moves.js';
+
+/** Cleans up both hosts. Volumes that have moved stay on the new host, because the way back would keep the project stopped. */
+export async function undoMove(
+  ctx: Ctx,
+  deps: MoveDeps,
+  project: string,
+  operation: RunningOperation<unknown>,
+): Promise<void> {
+  const plan = await findPlan(deps, project);
+  if (plan === null) return;
+  const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
+  if (plan.phase === 'arrived' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
+    await operation.remark(
+      ctx,
+      `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,
+    );
+    await deps.files.deleteMove(project);
+    return;
+  }
+  await endVolumeMoves(ctx, deps, operation);
+  const remarks =
+    plan.phase === 'copying'
+      ? [`project ${project} stays on host ${here}`]
+      : await returnHere(ctx, deps, plan);
+  await operation.remark(ctx, remarks.join('. '));
+  if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
+    await releaseSentImages(ctx, { engine: deps.hosts.engineOf(plan.node) }, project).catch(unlessRefused);
+  await deps.files.deleteMove(project);
+}
+
+/**
+ * Waits for a new host that is unavailable, because the project may run there.
+ * @returns false if somebody has updated the project there, so that it must stay
+ */
+async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boolean> {
+  const { node, parcel, newVolumes } = plan;
+  const host = deps.records.nodeName(node);
+  try {
+    if (deps.records.isOfCluster(node)) {
+      const engine = deps.hosts.engineOf(node);
+      const { containers } = await observeContainers(ctx, { ...deps, engine }, parcel.project);
+      if (isUpdated(parcel.containers, containers)) return false;
+      await removeProject(ctx, engine, { ...parcel, containers });
+      // Another driver might delete data that both hosts share.
+      const created = parcel.volumes.filter(
+        ({ name, spec }) => newVolumes.includes(name) && spec['Driver'] === 'local',
+      );
+      for (const { name } of created) await engine.remove(ctx, 'volumes', name).catch(unlessRefused);
+    }
+  } catch (cause) {
+    const { message } = AppError.from(cause);
+    const text = `project ${parcel.project} may run on host ${host}, so it stays stopped here until that host has removed it: ${message}`;
+    // The runner must retry this whatever the cause is. Otherwise the project would stay stopped for good.
+    throw new AppError('unavailable', text, { cause });
+  }
+  await failPoint('after project has cleared the new host');
+  await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
+    retryLater(
+      `project ${parcel.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
+    ),
+  );
+  return true;
+}
+
+/** What an engine refuses to remove must not keep the rest from being undone. */
+function unlessRefused(reason: unknown): void {
+  if (!hasCode(reason, 'conflict', 'internal', 'invalid_argument')) throw reason;
+}
+
+/** Starts the project on this host. It creates the containers and networks again that a prune has removed during the stop. */
+export async function runHere(ctx: Ctx, deps: MoveDeps, { parcel }: Plan): Promise<void> {
+  const { engine } = deps;
+  const { project, containers, networks } = parcel;
+  await untilMountable(ctx, deps, mountedVolumesOf(parcel));
+  await switchRestartPolicies(ctx, engine, containers, 'on');
+  const now = await observeProject(ctx, deps, project);
+  if (isUpdated(containers, now.containers)) return startAgain(ctx, engine, containers);
+  if (now.containers.length < containers.length || now.networks.length < networks.length)
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, parcel));
+  await startContainers(ctx, engine, containers);
+}
+
+/** Returns what users must know. */
+async function returnHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<string[]> {
+  const { parcel, node } = plan;
+  const { project } = parcel;
+  const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
+  const outcome = await runHere(ctx, deps, plan).then(
+    () => `project ${project} runs on host ${here} again`,
+    (reason: unknown) => {
+      if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+      return `project ${project} is on host ${here} again, but does not run: ${reason.message.trim()}`;
+    },
+  );
+  const notThere = await volumesNotOn(ctx, deps, parcel, node);
+  const moved = (await volumesNotOn(ctx, deps, parcel, deps.node)).filter((name) => !notThere.includes(name));
+  if (moved.length === 0) return [outcome];
+  return [
+    outcome,
+    `Host ${there} now stores ${few(moved)}, so the project needs both hosts. Repeat the move, or bring the data back with "docker openebs project move ${project} ${here}"`,
+  ];
+}

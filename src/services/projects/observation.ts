@@ -1,0 +1,172 @@
+/** Reads the containers, networks and volumes of a Compose project from the engine of this host. */
+import type { Ctx } from '../../context.js';
+import { isOneOff, networksOf } from '../../docker/container-spec.js';
+import { type ComposeSource, composeSourceOf } from '../../lib/compose-source.js';
+import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import type { ProjectDeps } from './deps.js';
+import type {
+  Configuration,
+  Deployment,
+  ProjectObjects,
+  SavedImage,
+  SavedNetwork,
+  SavedVolume,
+} from './manifest.js';
+import { inDependencyOrder, saveContainer } from './saved-container.js';
+
+type Deps = Pick<ProjectDeps, 'engine' | 'records'>;
+
+/** The containers of a project as they are now. */
+export interface ObservedContainers extends Pick<ProjectObjects, 'containers'> {
+  /** The paths with which Compose has created the newest container. */
+  readonly source: ComposeSource;
+}
+
+/** Observes the containers of a project. Those of `compose run` are not part of it. */
+export async function observeContainers(ctx: Ctx, deps: Deps, project: string): Promise<ObservedContainers> {
+  const members = await inspectMembers(ctx, deps, project);
+  const labels = await ownLabelsOf(members.at(-1), (id) => deps.engine.inspect(ctx, 'images', id));
+  return { containers: inDependencyOrder(members.map(saveContainer)), source: composeSourceOf(labels) };
+}
+
+/** Names of volumes that belong to a project if they exist, although no container or label may say so. */
+export interface MoreVolumes {
+  /** Those in its Compose files. */
+  readonly declared?: readonly string[];
+  /** Those of a snapshot. They count as its own in any case. */
+  readonly required?: readonly string[];
+}
+
+/** Observes the containers, networks and volumes of a project. */
+export async function observeProject(
+  ctx: Ctx,
+  deps: Deps,
+  project: string,
+  more: MoreVolumes = {},
+): Promise<ProjectObjects> {
+  return observeObjects(ctx, deps, { project, members: await inspectMembers(ctx, deps, project) }, more);
+}
+
+/** Like `observeProject`, for containers that the caller has inspected. */
+export async function observeObjects(
+  ctx: Ctx,
+  deps: Deps,
+  { project, members }: { readonly project: string; readonly members: readonly JsonObject[] },
+  { declared = [], required = [] }: MoreVolumes = {},
+): Promise<ProjectObjects> {
+  const { engine } = deps;
+  const containers = inDependencyOrder(members.map(saveContainer));
+  const networkNames = new Set(containers.flatMap(({ spec }) => networksOf(spec)));
+  const networks = await Promise.all([...networkNames].map((name) => observeNetwork(ctx, deps, name)));
+  const mounts = members.flatMap(({ Mounts }) => asList(Mounts).map(asObject));
+  const mounted = mounts.map(({ Name }) => asText(Name));
+  const volumeNames = new Set([
+    ...mounted,
+    ...(await engine.labeledVolumes(ctx, project)),
+    ...declared,
+    ...required,
+  ]);
+  volumeNames.delete('');
+  const volumes = await Promise.all(
+    [...volumeNames].toSorted().map((name) => observeVolume(ctx, deps, name, mounted.includes(name))),
+  );
+  return {
+    containers,
+    // A container can name one network by its ID and by its name.
+    networks: [...new Map(networks.flat().map((network) => [network.id, network])).values()],
+    volumes: volumes
+      .flat()
+      .map((one) =>
+        !required.includes(one.name) && isBorrowed(project, one, mounts) ? { ...one, id: null } : one,
+      ),
+  };
+}
+
+/** True for a volume of another project, and for an external one that the project only reads. A rollback must leave their data alone. */
+function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readonly JsonObject[]): boolean {
+  const owner = labelsOf(spec)[PROJECT_LABEL];
+  if (owner !== undefined) return owner !== project;
+  const own = mounts.filter(({ Name }) => Name === name);
+  return own.length > 0 && own.every(({ RW }) => RW === false);
+}
+
+/** Inspects the containers of a project, the oldest first. */
+export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<JsonObject[]> {
+  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
+  const members: JsonObject[] = [];
+  for (const id of await engine.labeledContainers(ctx, project)) {
+    const inspected = await engine.inspect(ctx, 'containers', id);
+    if (inspected === null || isOneOff(asObject(inspected['Config']))) continue;
+    if ((await composeProjectOf(inspected, inspectImage)) === project) members.push(inspected);
+  }
+  const createdMs = ({ Created }: JsonObject) => Date.parse(asText(Created));
+  return members.toSorted((one, other) => createdMs(one) - createdMs(other));
+}
+
+/** Root reads and writes the files that labels name. So a label that the image may have set does not count. */
+export async function ownLabelsOf(
+  container: JsonObject | undefined,
+  inspectImage: InspectImage,
+): Promise<JsonObject> {
+  const image = container && (await inspectImage(asText(container['Image'])));
+  if (!image) return {};
+  const inherited = labelsOf(image);
+  const own = Object.entries(labelsOf(container)).filter(([name, value]) => inherited[name] !== value);
+  return Object.fromEntries(own);
+}
+
+/** Observes the network with this name or ID. The list is empty if there is none. */
+export async function observeNetwork(
+  ctx: Ctx,
+  { engine }: Pick<Deps, 'engine'>,
+  key: string,
+): Promise<SavedNetwork[]> {
+  const inspected = await engine.inspect(ctx, 'networks', key);
+  if (inspected === null) return [];
+  const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;
+  const spec = { Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options };
+  return [{ id: asText(Id), name: asText(Name), spec }];
+}
+
+async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: boolean): Promise<SavedVolume[]> {
+  const inspected = await deps.engine.inspect(ctx, 'volumes', name);
+  if (inspected === null) return [];
+  const { Driver, Labels, Options } = inspected;
+  // The plugin can be installed under any name, and a volume of another driver can have the name of one of its own.
+  const record = Driver === 'local' ? null : await deps.records.fetch(ctx, name);
+  const isOwn = record !== null && asObject(inspected['Status'])['id'] === record.id;
+  return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
+}
+
+/** Describes an inspected image. It takes only a digest of the reference's repository, because the plugin's own tags can have one too. */
+export function savedImageOf(reference: string, inspected: JsonObject): SavedImage {
+  const id = asText(inspected['Id']);
+  const digests = asList(inspected['RepoDigests']).map(asText);
+  const digest = digests.find((one) => repositoryOf(one) === repositoryOf(reference));
+  return digest === undefined ? { reference, id } : { reference, id, digest };
+}
+
+/** The engine leaves out the default registry. */
+function repositoryOf(reference: string): string {
+  return reference
+    .replace(/@.*/, '')
+    .replace(/:[^/]*$/, '')
+    .replace(/^(docker\.io\/)?(library\/)?/, '');
+}
+
+/** Adds the images that the references of a configuration mean now. */
+export async function withImages(
+  ctx: Ctx,
+  { engine }: Deps,
+  configuration: Configuration,
+): Promise<Deployment> {
+  const references = new Set(configuration.services?.map(({ image }) => image));
+  const images = await Promise.all(
+    [...references].map(async (reference) => {
+      const image = await engine.inspect(ctx, 'images', reference);
+      return image === null ? [] : [savedImageOf(reference, image)];
+    }),
+  );
+  return { ...configuration, images: images.flat() };
+}

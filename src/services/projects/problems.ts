@@ -1,0 +1,67 @@
+/** Finds what `status` must say about the snapshots and rollbacks of the projects of this host. */
+import type { Ctx } from '../../context.js';
+import { adviseOnData } from '../../lib/snapshot-names.js';
+import { few } from '../../lib/text.js';
+import type { ProjectDeps } from './deps.js';
+import { findInterruption } from './interrupted-rollback.js';
+import type { Manifest } from './manifest.js';
+import type { ProjectProblem } from './project-requests.js';
+import type { UsabilityCheck } from './usability.js';
+
+/** Returns the problems of one project. Of its snapshots, it checks the one that a rollback would take, and the way back from the last rollback. */
+export async function problemsOf(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  check: UsabilityCheck,
+  project: string,
+): Promise<ProjectProblem[]> {
+  const { manifests, damaged } = await deps.files.list(project);
+  const complete = manifests.filter(({ state }) => state === 'complete');
+  const reliedOn = [
+    complete.findLast(({ kind }) => kind !== 'rollback'),
+    complete.findLast(({ kind }) => kind === 'rollback'),
+  ].filter((manifest) => manifest !== undefined);
+  const ofSnapshots = await Promise.all(reliedOn.map((manifest) => snapshotProblems(check, manifest)));
+  const ofFiles = damaged.map((name): ProjectProblem => ({
+    project,
+    kind: 'snapshot',
+    what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
+    todo: `to list the other snapshots: docker openebs project ls ${project}`,
+  }));
+  return [...(await rollbackProblems(ctx, deps, project)), ...ofSnapshots.flat(), ...ofFiles];
+}
+
+async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Promise<ProjectProblem[]> {
+  const { kind, name, project } = manifest;
+  const { intactParts, obstacles, usable, warnings } = await check.of(manifest);
+  // Other findings report a host or a pool that does not answer.
+  if (usable === 'unknown' || obstacles.length + warnings.length === 0) return [];
+  const which =
+    kind === 'rollback'
+      ? `snapshot ${name}, which has the state before the last rollback,`
+      : `its newest snapshot ${name}`;
+  const what =
+    usable === 'no'
+      ? `${which} cannot be used: ${[...obstacles, ...warnings].join('; ')}`
+      : `${which} is at risk: ${warnings.join('; ')}`;
+  const removal = `If you no longer need its data, delete it: docker openebs project rm ${project} ${name}`;
+  const todo = usable === 'no' ? [adviseOnData(intactParts), removal].filter(Boolean).join('. ') : '';
+  return [{ project, kind: 'snapshot', what, todo }];
+}
+
+async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): Promise<ProjectProblem[]> {
+  const interruption = await findInterruption(ctx, deps, project);
+  if (interruption === null || interruption.files.length === 0) return [];
+  const { files, lacksOnlyFiles, snapshot } = interruption;
+  const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(files)}`;
+  const rollback = `docker openebs project rollback ${project} ${snapshot}`;
+  if (lacksOnlyFiles) {
+    const risk =
+      'The data and the containers are rolled back, so "docker compose up" would repeat the update';
+    return [{ project, kind: 'rollback', what: `${what}. ${risk}`, todo: `restore the files: ${rollback}` }];
+  }
+  const todo =
+    `to roll back again, also the data: ${rollback}. ` +
+    `To keep the project as it is now: docker openebs project snapshot ${project}`;
+  return [{ project, kind: 'rollback', what: `${what}. Its containers have changed since`, todo }];
+}

@@ -1,0 +1,214 @@
+/** The contract of project snapshots for commands. A project lives on one host, so each method is about this host only. */
+import type { Ctx } from '../../context.js';
+import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
+import type { ComposeSource } from '../../lib/compose-source.js';
+import type { Configuration, Manifest, SavedFile } from './manifest.js';
+
+/**
+ * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same project, and then
+ * throws `conflict`. Each method throws `invalid_argument` for a wrong name.
+ */
+export interface ProjectRequests {
+  /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */
+  list(ctx: Ctx): Promise<ListedProject[]>;
+  /** Returns the interrupted rollbacks, and the snapshots on which users rely although they cannot be used, or soon will not. */
+  problems(ctx: Ctx): Promise<ProjectProblem[]>;
+  /** Describes a project, also one that does not exist. */
+  describe(ctx: Ctx, project: string): Promise<ProjectView>;
+  /** Returns what a snapshot of its volumes costs now. */
+  estimate(ctx: Ctx, project: string): Promise<SnapshotCost>;
+  /**
+   * Begins a snapshot.
+   * @throws `not_found` if this host has nothing of the project
+   */
+  snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
+  /**
+   * Begins a snapshot if Compose is about to change something, and records what Compose applies.
+   * @throws `conflict` if writers would wait for too long or a rollback lacks its files, or `no_space`; it has then stopped nothing
+   */
+  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
+  /**
+   * Begins a rollback, or returns the one to that snapshot that runs already or lacks only its files.
+   * @throws `not_found`; `conflict` if something that it needs is missing
+   */
+  rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
+  /** Tells a rollback that the command has restored the files. */
+  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
+  /**
+   * Removes a snapshot for good.
+   * @throws `not_found`
+   */
+  remove(ctx: Ctx, project: string, snapshot: string): Promise<void>;
+}
+
+/** A project on this host. It has no secrets. */
+export interface ProjectView {
+  readonly name: string;
+  /** The names of its containers. */
+  readonly containers: readonly string[];
+  /** From its containers; without any, from the last deployment. */
+  readonly source: ComposeSource;
+  /** The oldest is first. */
+  readonly snapshots: readonly ProjectSnapshotView[];
+  /** The names of snapshots whose manifest cannot be read. */
+  readonly damaged: readonly string[];
+}
+
+/** A project snapshot. It has no secrets. */
+export interface ProjectSnapshotView extends Pick<Manifest, 'name' | 'kind' | 'createdAt' | 'notes'> {
+  readonly volumes: readonly string[];
+  readonly images: readonly string[];
+  /** The paths of the host that its containers mount. */
+  readonly boundPaths: readonly string[];
+  /** The paths that a rollback may write or delete. */
+  readonly files: readonly string[];
+}
+
+/** Whether a rollback to a snapshot would find all that it needs. */
+export interface Usability {
+  /** `unknown`: the host or the pool of a volume does not answer. */
+  readonly usable: 'yes' | 'no' | 'unknown';
+  /** What is missing, each with its remedy if there is one. */
+  readonly obstacles: readonly string[];
+  /** What will be missing soon, would be skipped, or could not be checked. */
+  readonly warnings: readonly string[];
+  /** The snapshots that still exist, as `VOLUME@NAME`, of the volumes that still have their names. */
+  readonly intactParts: readonly string[];
+}
+
+/** A project in the list. */
+export interface ListedProject extends ProjectView {
+  readonly snapshots: readonly ListedSnapshot[];
+}
+
+/** A project snapshot in the list. */
+export interface ListedSnapshot extends ProjectSnapshotView, Usability {}
+
+/** Something about a project that its user must know. */
+export interface ProjectProblem {
+  readonly project: string;
+  readonly kind: 'rollback' | 'snapshot';
+  readonly what: string;
+  /** May be empty. */
+  readonly todo: string;
+}
+
+/** Asks for a snapshot. */
+export interface ProjectSnapshotRequest {
+  readonly project: string;
+  readonly name?: string | undefined;
+  /** The files as they are now. */
+  readonly configuration: Configuration;
+  readonly maxHoldMs?: number | undefined;
+}
+
+/** A snapshot whose operation runs. */
+export interface BegunSnapshot {
+  readonly operation: string;
+  readonly snapshot: ProjectSnapshotView;
+}
+
+/** What the provider service knows about the command of Compose that has called it. */
+export interface ProjectUpdateRequest {
+  readonly project: string;
+  /** What Compose is about to apply. */
+  readonly configuration: Configuration;
+  /** The services that Compose will certainly start. Only their containers may stay stopped. */
+  readonly starts: readonly string[];
+  /** `--force-recreate`. */
+  readonly recreatesAll: boolean;
+  /** How many automatic snapshots stay. */
+  readonly keep: number;
+  /** How long containers that keep running may wait for the snapshot. */
+  readonly maxHoldMs: number;
+}
+
+/** The answer to a `ProjectUpdateRequest`. */
+export type PreparedUpdate = SkippedUpdate | BegunUpdate;
+
+/** An update that needs no snapshot. */
+export interface SkippedUpdate {
+  readonly skipped: 'new project' | 'nothing changes' | 'this update has one already';
+}
+
+/** An update whose snapshot has begun. */
+export interface BegunUpdate extends BegunSnapshot {
+  /** Of all volumes, before any container has stopped. */
+  readonly cost: SnapshotCost;
+  /** How long the containers that keep running will wait. */
+  readonly holdMs: number;
+  /** The names of the containers that stop before the snapshot. */
+  readonly stopped: readonly string[];
+  /** The step of the operation in which the snapshot is complete, and Compose must go on. */
+  readonly handover: string;
+}
+
+/** Asks for a rollback. */
+export interface ProjectRollbackRequest {
+  readonly project: string;
+  readonly snapshot: string;
+  /** The files as they are now, with all those of the snapshot. */
+  readonly configuration: Configuration;
+}
+
+/** A newer volume that a rollback has renamed, because a volume of the snapshot needs its name. */
+export interface SetAsideVolume {
+  readonly name: string;
+  readonly newName: string;
+}
+
+/** A rollback whose operation runs, or lacks only its files. */
+export interface BegunRollback {
+  readonly operation: string;
+  /** True if the operation has ended: an earlier command has rolled back the data and the containers. */
+  readonly lacksOnlyFiles: boolean;
+  /** What the plugin has done before it began the operation. */
+  readonly preparations: readonly string[];
+  /** The volumes that get the data of the snapshot. */
+  readonly volumes: readonly string[];
+  /** They keep their present data: a rollback that has failed has used up their snapshot, or an earlier one had no room to take it. */
+  readonly unchangedVolumes: readonly string[];
+  /** The volumes of the snapshot that no longer exist. No container had them then. */
+  readonly skippedVolumes: readonly string[];
+  readonly setAside: readonly SetAsideVolume[];
+  /** The snapshot with the newer state. */
+  readonly keptAs: string;
+  /** The snapshot with the state before an attempt that has failed. `keptAs` then has what that attempt has left. */
+  readonly firstKeptAs?: string | undefined;
+  /** The step of the operation that waits for the files. */
+  readonly handover: string;
+  /** The step that begins when the containers run again. */
+  readonly lastStep: string;
+  /** The command writes them in that step. They can contain secrets. */
+  readonly files: readonly SavedFile[];
+  /** The services of these files that had no container at the time of the snapshot. */
+  readonly missingServices: readonly string[];
+}
+
+/** Moves projects between hosts. Unlike `ProjectRequests`, it works for the projects of all hosts. */
+export interface ProjectMoveRequests {
+  /**
+   * Begins the move of a project, or returns the one to that host that runs already. It has stopped nothing if it throws.
+   * @throws `not_found`; `conflict` with all that is in the way; `invalid_argument` if CLUSTER_API is off on one of the two hosts
+   */
+  begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove>;
+}
+
+/** Asks for the move of a project. */
+export interface ProjectMoveRequest {
+  readonly project: string;
+  /** The ID of the new host. */
+  readonly node: string;
+  /** Accepts that local volumes and directories stay behind. */
+  readonly force: boolean;
+  /** The files as they are now, if the command runs on the host of the project. */
+  readonly configuration?: Configuration | undefined;
+}
+
+/** The answer to a `ProjectMoveRequest`. */
+export interface BegunMove {
+  /** Null if the project is on that host already. */
+  readonly operation: string | null;
+  /** What is copied, and what will be different there. */
+  readonly notes: readonly string[];
+}

@@ -1,0 +1,408 @@
+/** Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and begins its operation. */
+import type { Ctx } from '../../context.js';
+import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
+import { boundPathsOf } from '../../docker/container-spec.js';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { parseSnapshotName } from '../../lib/snapshot-names.js';
+import type { OperationKind } from '../../operations/operation.js';
+import { areSameServices, bestDescription, changedServices } from './comparison.js';
+import { restartedDependants, withRunning } from './dependants.js';
+import type { ProjectDeps } from './deps.js';
+import { saveDraft } from './draft.js';
+import { findExchanged } from './exchanges.js';
+import {
+  confirmFiles,
+  findInterruption,
+  rejectEditedFiles,
+  settleBeforeUpdate,
+} from './interrupted-rollback.js';
+import { recordDeployment, releaseImages } from './kept-images.js';
+import {
+  type Configuration,
+  type Deployment,
+  imagesOf,
+  isProjectName,
+  type Manifest,
+  ownVolumeNames,
+  parseProjectName,
+  type ProjectObjects,
+  type SavedVolume,
+} from './manifest.js';
+import { observeContainers, observeProject, withImages } from './observation.js';
+import type {
+  BegunRollback,
+  BegunSnapshot,
+  ListedProject,
+  ListedSnapshot,
+  PreparedUpdate,
+  ProjectProblem,
+  ProjectRequests,
+  ProjectRollbackRequest,
+  ProjectSnapshotRequest,
+  ProjectSnapshotView,
+  ProjectView,
+  ProjectUpdateRequest,
+} from './project-requests.js';
+import { problemsOf } from './problems.js';
+import { ProjectTurns } from './project-turns.js';
+import { removeSnapshot } from './removal.js';
+import type { Rollback } from './replacement.js';
+import { prepareRollback } from './rollback-checks.js';
+import {
+  FILES_CHECK,
+  FILES_HANDOVER,
+  projectRollbackKind,
+  type RollbackParameters,
+  rollbackParameters,
+} from './rollback-kind.js';
+import { HANDOVER, projectSnapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+import { requireRoom } from './retention.js';
+import { checkHold, costOf } from './update-cost.js';
+import { UsabilityCheck } from './usability.js';
+import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
+import { knownVolume } from './volume-operations.js';
+
+/** After this time, a snapshot is too old to stand for the same update. */
+const SAME_UPDATE_MS = 3_600_000;
+/** How long a list waits for the hosts and pools of the volumes. */
+const CHECK_MS = 4000;
+
+/** Implements `ProjectRequests`. */
+export class ProjectService implements ProjectRequests {
+  readonly #deps: ProjectDeps;
+  readonly #turns: ProjectTurns;
+  readonly #snapshotKind: OperationKind<SnapshotParameters>;
+  readonly #rollbackKind: OperationKind<RollbackParameters>;
+
+  constructor(deps: ProjectDeps) {
+    this.#deps = deps;
+    this.#turns = new ProjectTurns(deps);
+    this.#snapshotKind = projectSnapshotKind(deps, (id) => this.#turns.isAwaited(id));
+    this.#rollbackKind = projectRollbackKind(deps);
+  }
+
+  /** The kinds of operations that the runner of this host needs. */
+  get kinds(): readonly OperationKind[] {
+    return [this.#snapshotKind, this.#rollbackKind];
+  }
+
+  /** The parts on which other work on projects builds. */
+  get deps(): ProjectDeps {
+    return this.#deps;
+  }
+
+  /** Other changes of projects must take their turns here too. */
+  get turns(): ProjectTurns {
+    return this.#turns;
+  }
+
+  async list(ctx: Ctx): Promise<ListedProject[]> {
+    const { containers, files } = this.#deps;
+    const running = (await containers.containers(ctx)).flatMap(({ project }) => project ?? []);
+    const names = [...new Set([...running, ...(await files.projects())])].filter(isProjectName).toSorted();
+    const views: ProjectView[] = [];
+    for (const name of names) views.push(await this.describe(ctx, name));
+    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
+    const shown = views.filter(
+      (view) => view.containers.length + view.snapshots.length + view.damaged.length > 0,
+    );
+    return Promise.all(
+      shown.map(async (view) => ({ ...view, snapshots: await this.#listSnapshots(check, view.name) })),
+    );
+  }
+
+  async problems(ctx: Ctx): Promise<ProjectProblem[]> {
+    const projects = (await this.#deps.files.projects()).filter(isProjectName).toSorted();
+    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
+    return (await Promise.all(projects.map((project) => problemsOf(ctx, this.#deps, check, project)))).flat();
+  }
+
+  async describe(ctx: Ctx, project: string): Promise<ProjectView> {
+    const { files } = this.#deps;
+    const { containers, source } = await observeContainers(ctx, this.#deps, parseProjectName(project));
+    const { manifests, damaged } = await files.list(project);
+    const snapshots = manifests.filter(({ state }) => state === 'complete');
+    const last = (await files.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    return {
+      name: project,
+      containers: containers.map(({ name }) => name),
+      source: source.files.length === 0 && last ? last.source : source,
+      snapshots: snapshots.map(viewOf),
+      damaged,
+    };
+  }
+
+  async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
+    const objects = await observeProject(ctx, this.#deps, parseProjectName(project));
+    return costOf(ctx, this.#deps, ownVolumeNames(objects));
+  }
+
+  snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
+    const deps = this.#deps;
+    const { project, name, configuration, maxHoldMs } = request;
+    return this.#turns.run(ctx, project, async () => {
+      if (name !== undefined) parseSnapshotName(name);
+      const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
+      if (objects.containers.length + objects.volumes.length === 0) throw missingProjectError(project);
+      const onDisk = await withImages(ctx, deps, configuration);
+      const deployment = bestDescription(
+        [onDisk, ...(await deps.files.deployments(project))],
+        objects.containers,
+      );
+      const draft = await saveDraft(ctx, deps, { project, kind: 'manual', name, objects, deployment });
+      // The user has gone on with the project.
+      if ((await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
+        await deps.files.deleteInterruptedRollback(project);
+      return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
+    });
+  }
+
+  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
+    const deps = this.#deps;
+    const { project, configuration, recreatesAll, starts, keep, maxHoldMs } = request;
+    return this.#turns.run(ctx, project, async (): Promise<PreparedUpdate> => {
+      await settleBeforeUpdate(ctx, deps, project, configuration);
+      const earlier = await deps.files.deployments(project);
+      const next = await withImages(ctx, deps, configuration);
+      const [last = next, ...older] = earlier;
+      const objects = await observeProject(ctx, deps, project, { declared: last.volumes });
+      const { containers } = objects;
+      const changed = changedServices(next, earlier[0], containers);
+      const isNew = await this.#isNew(ctx, objects);
+      if (isNew || (next.services !== null && changed.length === 0 && !recreatesAll)) {
+        await recordDeployment(ctx, deps, project, next);
+        return { skipped: isNew ? 'new project' : 'nothing changes' };
+      }
+      if (changed.length > 0 && (await this.#continuesUpdate(project, next, earlier[0])))
+        return { skipped: 'this update has one already' };
+      const volumes = ownVolumeNames(objects);
+      const cost = await costOf(ctx, deps, volumes);
+      const replaced = containers.filter(({ service }) => recreatesAll || changed.includes(service));
+      const dependants = await restartedDependants(ctx, deps, containers, replaced);
+      const ending = new Set([...dependants, ...replaced.filter((one) => one.wasRunning && !cost.isInstant)]);
+      const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
+      const holdMs = await checkHold(ctx, deps, { volumes, cost, stopped, maxHoldMs });
+      await requireRoom(ctx, deps, request, volumes);
+      const deployment = bestDescription([last, ...older, next], containers);
+      const kept = withRunning(objects, dependants);
+      const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects: kept, deployment, next });
+      const how = { stop: stopped.map(({ id }) => id), keep, maxHoldMs };
+      const begun = await this.#beginSnapshot(ctx, draft, how);
+      const names = stopped.map(({ name }) => name);
+      return { ...begun, cost, holdMs, stopped: names, handover: HANDOVER };
+    });
+  }
+
+  async rollBack(
+    ctx: Ctx,
+    { project, snapshot, configuration }: ProjectRollbackRequest,
+  ): Promise<BegunRollback> {
+    const deps = this.#deps;
+    const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
+    if (running) return running;
+    return this.#turns.run(ctx, project, async () => {
+      const target = await this.#complete(project, snapshot);
+      // A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since.
+      const interruption = await findInterruption(ctx, deps, project);
+      if (interruption?.snapshot === snapshot && interruption.lacksOnlyFiles) {
+        rejectEditedFiles(interruption, configuration);
+        const { operation, firstKeptAs } = interruption;
+        return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
+      }
+      const firstKeptAs = await this.#keptByFailed(ctx, target);
+      // The rollback that has failed may have used up snapshots. This one completes it.
+      const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
+      const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
+      const preparations = await prepareRollback(
+        ctx,
+        deps,
+        rest,
+        await observeContainers(ctx, deps, project),
+      );
+      const kept = await this.#saveNewerState(ctx, target, configuration, finished);
+      const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
+      const operation = await this.#begin(ctx, this.#rollbackKind, parameters);
+      return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
+    });
+  }
+
+  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void> {
+    return confirmFiles(ctx, this.#deps, parseProjectName(project), operation);
+  }
+
+  async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
+    const deps = this.#deps;
+    const before = await deps.files.find(parseProjectName(project), parseSnapshotName(snapshot));
+    await this.#turns.run(ctx, project, async () => {
+      // The turn has finished a removal that was interrupted.
+      if (before?.state === 'removing') return;
+      const { damaged } = await deps.files.list(project);
+      if (!damaged.includes(snapshot))
+        return removeSnapshot(ctx, deps, await this.#complete(project, snapshot));
+      await deps.files.delete(project, snapshot);
+      await releaseImages(ctx, deps, project);
+    });
+  }
+
+  async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
+    const { manifests } = await this.#deps.files.list(project);
+    const complete = manifests.filter(({ state }) => state === 'complete');
+    return Promise.all(
+      complete.map(async (manifest) => ({ ...viewOf(manifest), ...(await check.of(manifest)) })),
+    );
+  }
+
+  async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
+    const newest = await this.#turns.newest(ctx, project);
+    const { data: begun } = rollbackParameters.safeParse(newest?.parameters);
+    if (newest?.state !== 'running' || begun?.snapshot !== snapshot) return null;
+    const [target, kept] = [
+      await this.#complete(project, snapshot),
+      await this.#deps.files.find(project, begun.keptAs),
+    ];
+    // Without that draft, the rollback has failed and is about to end.
+    return kept && begunRollback(newest.id, { target, kept }, begun.firstKeptAs);
+  }
+
+  /**
+   * Saves the draft with what a rollback replaces.
+   * @param finished volumes that have the data of the snapshot already
+   */
+  async #saveNewerState(
+    ctx: Ctx,
+    target: Manifest,
+    configuration: Configuration,
+    finished: SavedVolume[],
+  ): Promise<Manifest> {
+    const deps = this.#deps;
+    const { project } = target;
+    const found = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
+    const volumes = found.volumes.filter(({ id }) => !finished.some((one) => one.id === id));
+    const incoming = target.volumes.flatMap((volume) => {
+      const record = finished.includes(volume) ? null : knownVolume(deps, volume);
+      const isOutside = record !== null && !volumes.some(({ id }) => id === record.id);
+      return isOutside ? { ...volume, name: record.name } : [];
+    });
+    const deployment = await withImages(ctx, deps, configuration);
+    const objects = { ...found, volumes };
+    return saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment, incoming, finished });
+  }
+
+  /** Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data. */
+  async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
+    const newest = await this.#turns.newest(ctx, project);
+    const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
+    if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
+      return undefined;
+    const kept = await this.#deps.files.find(project, failed.firstKeptAs ?? failed.keptAs);
+    return kept?.name === target ? undefined : kept?.name;
+  }
+
+  /**
+   * True for the second part of an update, such as `up` after `run migrate`. A new snapshot would have the old containers with data
+   * that is migrated already, and a rollback would choose it.
+   */
+  async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
+    const newest = (await this.#deps.files.list(project)).manifests.at(-1);
+    if (newest?.kind !== 'update' || last === undefined) return false;
+    const ageMs = Date.now() - Date.parse(newest.createdAt);
+    return ageMs >= 0 && ageMs < SAME_UPDATE_MS && areSameServices(next, last);
+  }
+
+  async #complete(project: string, snapshot: string): Promise<Manifest> {
+    const manifest = await this.#deps.files.find(project, parseSnapshotName(snapshot));
+    if (manifest?.state === 'complete') return manifest;
+    throw new AppError(
+      'not_found',
+      `project ${project} has no snapshot ${snapshot} on this host: "docker openebs project ls ${project}" lists its snapshots`,
+    );
+  }
+
+  /** True if there is nothing to go back to: Compose creates the volumes before it calls the provider. */
+  async #isNew(ctx: Ctx, objects: ProjectObjects): Promise<boolean> {
+    if (objects.containers.length > 0) return false;
+    const volumes = await Promise.all(
+      ownVolumeNames(objects).map((name) => this.#deps.records.fetch(ctx, name)),
+    );
+    return volumes.every((volume) => volume?.lastUse === undefined);
+  }
+
+  async #beginSnapshot(
+    ctx: Ctx,
+    draft: Manifest,
+    how: Omit<SnapshotParameters, 'project' | 'snapshot'>,
+  ): Promise<BegunSnapshot> {
+    const parameters = { ...how, project: draft.project, snapshot: draft.name };
+    return { operation: await this.#begin(ctx, this.#snapshotKind, parameters), snapshot: viewOf(draft) };
+  }
+
+  async #begin<Parameters extends Pick<Manifest, 'project'>>(
+    ctx: Ctx,
+    kind: OperationKind<Parameters>,
+    parameters: Parameters,
+  ): Promise<string> {
+    const { node, operations } = this.#deps;
+    await failPoint('before project operation');
+    const { id } = await operations.begin(ctx, kind, {
+      subject: parameters.project,
+      volumes: [],
+      node,
+      parameters,
+    });
+    return id;
+  }
+}
+
+function viewOf(manifest: Manifest): ProjectSnapshotView {
+  const { name, kind, createdAt, notes, containers, deployment } = manifest;
+  const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
+  return {
+    name,
+    kind,
+    createdAt,
+    notes,
+    volumes: ownVolumeNames(manifest),
+    images: [...new Set(images.map(({ reference }) => reference))],
+    boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],
+    files: deployment.files.map(({ path }) => path),
+  };
+}
+
+function begunRollback(
+  operation: string,
+  rollback: Rollback,
+  firstKeptAs: string | undefined,
+): BegunRollback {
+  const { kept, target } = rollback;
+  const { containers, deployment } = target;
+  const missing = (deployment.services ?? []).filter(
+    ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
+  );
+  const volumes = rolledBackVolumes(rollback).map(({ name }) => name);
+  const unchangedVolumes = rolledBackVolumes(rollback)
+    .filter(({ id, lacksSnapshot }) => lacksSnapshot === true || kept.finished?.some((one) => one.id === id))
+    .map(({ name }) => name);
+  return {
+    operation,
+    lacksOnlyFiles: false,
+    preparations: [],
+    volumes: volumes.filter((name) => !unchangedVolumes.includes(name)),
+    unchangedVolumes,
+    skippedVolumes: ownVolumeNames(target).filter((name) => !volumes.includes(name)),
+    setAside: setAsideVolumes(rollback),
+    keptAs: kept.name,
+    firstKeptAs,
+    handover: FILES_HANDOVER,
+    lastStep: FILES_CHECK,
+    files: deployment.files,
+    missingServices: missing.map(({ name }) => name),
+  };
+}
+
+function missingProjectError(project: string): AppError {
+  return new AppError(
+    'not_found',
+    `this host has no containers or volumes of a Compose project ${project}: "docker openebs project ls" lists its projects`,
+  );
+}

@@ -1,0 +1,189 @@
+/**
+ * Decides which of the snapshots that the provider service has taken are deleted because of their number. The user's own
+ * snapshots, and those that rollbacks have kept, are never deleted here.
+ */
+import type { Ctx } from '../../context.js';
+import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
+import { AppError } from '../../errors.js';
+import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
+import { few } from '../../lib/text.js';
+import { ShortageError } from '../../volumes/space/snapshot-space.js';
+import type { ProjectDeps } from './deps.js';
+import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import type { ProjectUpdateRequest } from './project-requests.js';
+import { removeSnapshot } from './removal.js';
+import { findInTrash, UsabilityCheck } from './usability.js';
+import { findSnapshot, isPartOf, knownVolume } from './volume-operations.js';
+
+/** Updates that follow each other within this time are a series, such as a bad update and the attempts to repair it. */
+const SERIES_GAP_MS = 6 * 3_600_000;
+
+/** The automatic snapshots of a project, each list with the oldest first. */
+interface Automatic {
+  readonly all: readonly Manifest[];
+  readonly usable: readonly Manifest[];
+  /** Those with data that the later ones lack, and the reason for users. */
+  readonly irreplaceable: ReadonlyMap<Manifest, string>;
+}
+
+/**
+ * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first of the last series, and
+ * those that are irreplaceable.
+ * @returns one sentence for each that stays only because it is irreplaceable
+ * @throws `unavailable` if the host of a volume is; it has then removed nothing
+ */
+export async function removeOldUpdates(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  keep: number,
+): Promise<string[]> {
+  const automatic = await surveyAutomatic(ctx, deps, project);
+  const notes: string[] = [];
+  for (const manifest of beyondNumber(automatic, keep)) {
+    const reason = automatic.irreplaceable.get(manifest);
+    if (reason === undefined) await removeSnapshot(ctx, deps, manifest);
+    else notes.push(`snapshot ${manifest.name} stays until you remove it, because ${reason}`);
+  }
+  return notes;
+}
+
+/**
+ * Checks that the pools have the space for a snapshot of the volumes. A lack of space deletes no snapshot before its time: only those
+ * beyond `keep` go, which the user may just have lowered.
+ * @throws `no_space` with the remedy
+ */
+export async function requireRoom(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { project, keep }: Pick<ProjectUpdateRequest, 'project' | 'keep'>,
+  volumes: readonly string[],
+): Promise<void> {
+  if ((await findShortage(ctx, deps, volumes)) === null) return;
+  await removeOldUpdates(ctx, deps, project, keep);
+  const cause = await findShortage(ctx, deps, volumes);
+  if (cause === null) return;
+  throw new AppError('no_space', `${cause.message}. ${await adviseOnRoom(ctx, deps, project, cause)}`, {
+    cause,
+  });
+}
+
+async function findShortage(
+  ctx: Ctx,
+  { snapshots }: ProjectDeps,
+  volumes: readonly string[],
+): Promise<ShortageError | null> {
+  try {
+    await snapshots.checkSpace(ctx, volumes);
+    return null;
+  } catch (reason) {
+    if (!(reason instanceof ShortageError)) throw reason;
+    return reason;
+  }
+}
+
+/** Advises the smallest loss that frees enough: a lower number, and only otherwise snapshots that retention spares. */
+async function adviseOnRoom(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  shortage: ShortageError,
+): Promise<string> {
+  const automatic = await surveyAutomatic(ctx, deps, project);
+  const { all, irreplaceable } = automatic;
+  const isReplaceable = (one: Manifest) => !irreplaceable.has(one);
+  const expendable = await firstThatFree(
+    ctx,
+    deps,
+    shortage,
+    beyondNumber(automatic, 1).filter(isReplaceable),
+  );
+  const last = expendable.at(-1);
+  if (last) {
+    const keep = all.length - all.indexOf(last) - 1;
+    return `Or set the option keep of the provider to ${String(keep)} or less, which deletes snapshot ${few(expendable.map(({ name }) => name))}`;
+  }
+  const { manifests } = await deps.files.list(project);
+  // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
+  const ofRollbacks = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
+  const spared = await firstThatFree(ctx, deps, shortage, [...all.filter(isReplaceable), ...ofRollbacks]);
+  if (spared.length === 0) return 'The snapshots that the project could give up would not free enough';
+  const names = spared.map(({ name }) => name).join(' ');
+  return `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`;
+}
+
+/** Returns as many of the candidates as take the missing space in that pool; none if all of them take less. */
+async function firstThatFree(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { missingBytes, pool }: ShortageError,
+  candidates: readonly Manifest[],
+): Promise<Manifest[]> {
+  const isInPool = (volume: SavedVolume) =>
+    knownVolume(deps, volume)?.replicas.some((replica) => replica.pool === pool) === true;
+  const chosen: Manifest[] = [];
+  let freedBytes = 0;
+  for (const manifest of candidates) {
+    const parts = await Promise.all(
+      volumesWithSnapshot(manifest)
+        .filter(isInPool)
+        .map((volume) => findSnapshot(ctx, deps, manifest, volume)),
+    );
+    const bytes = parts.reduce((sum, part) => sum + (part?.allocatedBytes ?? 0), 0);
+    if (bytes > 0) chosen.push(manifest);
+    freedBytes += bytes;
+    if (freedBytes >= missingBytes) return chosen;
+  }
+  return [];
+}
+
+/** Returns those before the newest `keep`, without the first of the last series and the newest usable one. */
+function beyondNumber({ all, usable }: Automatic, keep: number): Manifest[] {
+  const spared = [firstOfLastSeries(all), usable.at(-1)];
+  return all.slice(0, -keep).filter((one) => !spared.includes(one));
+}
+
+async function surveyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): Promise<Automatic> {
+  const { manifests } = await deps.files.list(project);
+  const all = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
+  const check = new UsabilityCheck(ctx, deps);
+  const usable: Manifest[] = [];
+  for (const manifest of all) if ((await check.of(manifest)).usable === 'yes') usable.push(manifest);
+  const volumes = new Map(all.flatMap(volumesWithSnapshot).map((volume) => [volume.id, volume]));
+  const irreplaceable = new Map<Manifest, string>();
+  for (const volume of volumes.values())
+    for (const [manifest, reason] of await irreplaceableFor(deps, check, all, volume))
+      irreplaceable.set(manifest, reason);
+  return { all, usable, irreplaceable };
+}
+
+/** Finds the snapshots around a sharp drop in the size of a volume, and the last one of a volume that has left the project. */
+async function irreplaceableFor(
+  deps: ProjectDeps,
+  check: UsabilityCheck,
+  all: readonly Manifest[],
+  volume: SavedVolume,
+): Promise<[Manifest, string][]> {
+  const record = knownVolume(deps, volume);
+  if (record === null && findInTrash(deps, volume) === undefined) return [];
+  const parts = record === null ? [] : await check.snapshotsOf(record.name);
+  const copies = all.flatMap((manifest) => {
+    const part = parts.find((snapshot) => isPartOf(manifest, snapshot));
+    return part ? { manifest, bytes: dataBytesOf(part) } : [];
+  });
+  const found = [...copiesKeptForDrops(copies, ({ bytes }) => bytes)].map(
+    ({ manifest }): [Manifest, string] => [manifest, `volume ${volume.name} has shrunk sharply at that time`],
+  );
+  const last = all.findLast(({ volumes }) => volumes.some(({ id }) => id === volume.id));
+  if (last && last !== all.at(-1))
+    found.push([last, `it is the last one with the former volume ${volume.name}`]);
+  return found;
+}
+
+/** It has the last state that has run for long, so it is the way back from the whole series. */
+function firstOfLastSeries(automatic: readonly Manifest[]): Manifest | undefined {
+  return automatic.findLast(({ createdAt }, index) => {
+    const previous = automatic[index - 1];
+    return previous === undefined || Date.parse(createdAt) - Date.parse(previous.createdAt) > SERIES_GAP_MS;
+  });
+}

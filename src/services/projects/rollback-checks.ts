@@ -1,0 +1,152 @@
+/** Finds out whether a rollback can succeed, before it stops a container. */
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { asObject, asText } from '../../lib/json.js';
+import { adviseOnData } from '../../lib/snapshot-names.js';
+import { few } from '../../lib/text.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import type { ProjectDeps } from './deps.js';
+import type { Manifest, SavedVolume } from './manifest.js';
+import { findInTrash, UsabilityCheck } from './usability.js';
+import { nameOutOfTrash } from './volume-names.js';
+import { findVolume, knownVolume } from './volume-operations.js';
+
+type Now = Pick<Manifest, 'containers'>;
+
+/**
+ * Checks that all that the snapshot needs exists, and that nothing is in its way. Only then it restores its volumes from the trash.
+ * @returns one sentence for each volume that it has restored
+ * @throws `conflict` with the remedy; `unavailable` if the host of a volume is
+ */
+export async function prepareRollback(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  target: Manifest,
+  now: Now,
+): Promise<string[]> {
+  const volumes = target.volumes.filter(({ id }) => id !== null);
+  const removed: SavedVolume[] = [];
+  for (const volume of volumes) {
+    if (await findVolume(ctx, deps, volume)) continue;
+    await deps.records.trash.fetch(ctx, volume.id ?? '');
+    if (findInTrash(deps, volume)) removed.push(volume);
+  }
+  await rejectUnusable(ctx, deps, target);
+  await checkContainerNames(ctx, deps, target, now);
+  for (const volume of volumes)
+    if (removed.includes(volume) || knownVolume(deps, volume))
+      await checkVolume(ctx, deps, { target, now }, volume);
+  const restored: string[] = [];
+  try {
+    for (const volume of removed) restored.push(await restore(ctx, deps, target, volume));
+    // The snapshots of a volume cannot be listed while it is in the trash.
+    if (restored.length > 0) await rejectUnusable(ctx, deps, target);
+    return restored;
+  } catch (cause) {
+    const { code, message } = AppError.from(cause);
+    throw new AppError(code, [message, ...restored.map((done) => `The plugin ${done}`)].join('. '), {
+      cause,
+    });
+  }
+}
+
+async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<void> {
+  const { intactParts, obstacles, usable, warnings } = await new UsabilityCheck(ctx, deps).of(target);
+  if (usable === 'unknown') throw new AppError('unavailable', refusal(target, warnings.join('; ')).message);
+  if (usable === 'no')
+    throw refusal(
+      target,
+      [[...obstacles, ...warnings].join('; '), adviseOnData(intactParts)].filter(Boolean).join('. '),
+    );
+}
+
+async function checkContainerNames(
+  ctx: Ctx,
+  { engine }: ProjectDeps,
+  target: Manifest,
+  now: Now,
+): Promise<void> {
+  for (const { name } of target.containers) {
+    const holder = await engine.inspect(ctx, 'containers', name);
+    if (holder !== null && !now.containers.some(({ id }) => id === asText(holder['Id'])))
+      throw refusal(target, `a container outside of the project has the name ${name}: rename that container`);
+  }
+}
+
+interface Checked {
+  readonly target: Manifest;
+  readonly now: Now;
+}
+
+/** Checks the volume of the snapshot, and the one that has its name now. */
+async function checkVolume(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  checked: Checked,
+  volume: SavedVolume,
+): Promise<void> {
+  const { name } = volume;
+  const [own, holder] = [knownVolume(deps, volume), deps.records.volume(name)];
+  const inspected = await deps.engine.inspect(ctx, 'volumes', name);
+  if (inspected !== null && (holder === null || asObject(inspected['Status'])['id'] !== holder.id)) {
+    const driver = asText(inspected['Driver']);
+    const remedy =
+      driver === 'local' && holder === null
+        ? `Convert it with "docker openebs volume import --recreate ${name}", and repeat the rollback, which then keeps it under another name`
+        : 'Copy the files that you need out of it before you remove it, and repeat the rollback';
+    throw refusal(
+      checked.target,
+      `a volume of the driver ${driver} has the name of its volume ${name}. ${remedy}`,
+    );
+  }
+  const isRenamed = own?.name !== name;
+  for (const record of isRenamed ? [own, holder] : [own])
+    if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed });
+}
+
+/** A stopped container matters only if its volume gets another name. */
+async function rejectOtherUsers(
+  ctx: Ctx,
+  { containers, liveness, node, records }: ProjectDeps,
+  { target, now }: Checked,
+  { record, isRenamed }: { readonly record: VolumeRecord; readonly isRenamed: boolean },
+): Promise<void> {
+  const { name } = record;
+  const user = records.usedBy(record) ?? node;
+  if (user !== node && !isUnavailable(liveness, user))
+    throw refusal(
+      target,
+      `host ${records.nodeName(user)} uses volume ${name}: stop the containers there first`,
+    );
+  const users = await containers.volumeUsers(ctx, name, isRenamed ? 'all' : 'running');
+  const others = few(
+    [...new Set(users)].filter((one) => !now.containers.some((member) => member.name === one)),
+  );
+  if (others === '') return;
+  throw refusal(
+    target,
+    isRenamed
+      ? `the rollback must rename volume ${name}, but containers outside of the project have it: ${others}. Create them again without it`
+      : `other containers use its volume ${name}, and would get the older data too: stop ${others} first`,
+  );
+}
+
+/** If a newer volume has its name, it gets another one until the containers have stopped. */
+async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: SavedVolume): Promise<string> {
+  const { id, name, spec } = volume;
+  const newName = nameOutOfTrash(deps, target, volume);
+  await deps.restoreVolume(ctx, id ?? '', newName).catch((reason: unknown) => {
+    throw hasCode(reason, 'not_found')
+      ? refusal(target, `its volume ${name} is no longer in the trash`)
+      : reason;
+  });
+  if (newName !== name) return `took the former volume ${name} out of the trash, as ${newName}`;
+  // The engine has forgotten the labels and options, by which Compose knows its volumes.
+  await deps.engine.create(ctx, 'volumes', name, spec);
+  return `took volume ${name} out of the trash`;
+}
+
+function refusal({ project, name }: Manifest, cause: string): AppError {
+  return new AppError('conflict', `cannot roll project ${project} back to ${name}: ${cause}`);
+}

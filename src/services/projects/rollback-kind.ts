@@ -1,0 +1,263 @@
+/**
+ * The operation that rolls a project back. It copies the data while the project still runs. Until the volumes are switched, a failure
+ * starts the newer containers again. After that it leaves them stopped, because they must not run on the older data.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
+import type { ProjectDeps } from './deps.js';
+import { keepImages } from './kept-images.js';
+import { startAgain, startContainers, stopContainers, switchRestartPolicies } from './lifecycle.js';
+import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
+import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
+import {
+  endVolumeOperations,
+  finishOnVolumes,
+  runOnVolumes,
+  snapshotVolumes,
+  subjectOf,
+} from './volume-operations.js';
+import { restoreVolumeNames } from './volume-names.js';
+import { differingFiles } from './comparison.js';
+import { few } from '../../lib/text.js';
+import { describeExchange, PREPARED } from '../snapshots/rollbacks.js';
+import { noteEvent } from './events.js';
+import { findExchanged } from './exchanges.js';
+import { observeContainers } from './observation.js';
+
+/** The name of this kind of operation. */
+export const PROJECT_ROLLBACK = 'project rollback';
+
+/** Checks the parameters. */
+export const rollbackParameters = z.object({
+  project: z.string(),
+  snapshot: z.string(),
+  /** The draft with the newer state. */
+  keptAs: z.string().regex(SNAPSHOT_NAME),
+  /** What the first attempt has kept, if this one repeats a rollback that failed after it had changed the data. */
+  firstKeptAs: z.string().regex(SNAPSHOT_NAME).optional(),
+});
+/** The two snapshots of a rollback. */
+export type RollbackParameters = z.infer<typeof rollbackParameters>;
+type Running = RunningOperation<RollbackParameters>;
+
+/** The step in which the command restores the files. That comes before the start, because containers can mount them. */
+export const FILES_HANDOVER = 'restoring the files';
+/** The last step. It fails the rollback if the command has not restored files that differ. */
+export const FILES_CHECK = 'checking the files';
+const SWITCH = 'rolling back the volumes';
+const FILES_MS = 10_000;
+const FILES_POLL_MS = 25;
+
+/** Records that the command has restored the files of this rollback. If it lacked only these, it has succeeded now. */
+export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
+  const restored = { ...rollback, checkpoint: true };
+  const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
+  return lackedOnlyFiles ? { ...restored, state: 'succeeded', error: '' } : restored;
+}
+
+/** True after `withRestoredFiles`. */
+export function hasRestoredFiles({ checkpoint }: OperationRecord): boolean {
+  return checkpoint === true;
+}
+
+/** Goes on without the files if the command was killed. */
+async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Promise<void> {
+  const end = performance.now() + FILES_MS;
+  while (!hasRestoredFiles(await operations.get(ctx, id)) && performance.now() < end) {
+    await sleep(FILES_POLL_MS, ctx.signal);
+    ctx.signal.throwIfAborted();
+  }
+}
+
+/** Creates the kind. */
+export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters> {
+  const step = (
+    name: string,
+    run: (ctx: Ctx, rollback: Rollback, operation: Running) => Promise<void>,
+  ): OperationStep<RollbackParameters> => ({
+    name,
+    async run(ctx, operation) {
+      const { project, snapshot, keptAs } = operation.parameters;
+      const [target, kept] = [await deps.files.get(project, snapshot), await deps.files.get(project, keptAs)];
+      await run(ctx, { target, kept }, operation);
+    },
+  });
+  const files = step(FILES_HANDOVER, async (ctx, { kept, target }, operation) => {
+    await completeSnapshot(deps, kept);
+    const remark = await describeLackOfRoom(ctx, deps, { kept, target });
+    if (remark !== '') await operation.remark(ctx, remark);
+    await deps.files.deleteInterruptedRollback(target.project);
+    await deps.files.addDeployment(target.project, target.deployment);
+    await awaitFiles(ctx, deps, operation.id);
+  });
+  return {
+    name: PROJECT_ROLLBACK,
+    parameters: rollbackParameters,
+    steps: [
+      step('preparing the data', (ctx, rollback, operation) => prepare(ctx, deps, rollback, operation)),
+      step('stopping the containers', (ctx, rollback, operation) => stop(ctx, deps, rollback, operation)),
+      step(SWITCH, (ctx, rollback, operation) =>
+        finishOnVolumes(ctx, deps, operation, {
+          draft: rollback.kept,
+          volumes: volumesOf(rollback).replaced,
+        }),
+      ),
+      { ...files, isPointOfNoReturn: true },
+      step('restoring the containers', async (ctx, rollback) => {
+        await restoreVolumeNames(ctx, deps, rollback).catch(askToRepeat);
+        await replaceContainers(ctx, deps, rollback).catch(askToRepeat);
+      }),
+      step('starting the containers', async (ctx, { kept, target }) => {
+        await startContainers(ctx, deps.engine, target.containers).catch(askToRepeat);
+        noteEvent(deps, 'rollback', target, { keptAs: kept.name });
+      }),
+      step(FILES_CHECK, (ctx, rollback, operation) => checkFiles(ctx, deps, rollback, operation)),
+    ],
+    undo: (ctx, operation) => undo(ctx, deps, operation),
+  };
+}
+
+/** Says what the rollback has done differently in a full pool. Empty if nothing. */
+async function describeLackOfRoom(ctx: Ctx, deps: ProjectDeps, { kept, target }: Rollback): Promise<string> {
+  const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
+  const unsaved = kept.volumes.filter(({ lacksSnapshot }) => lacksSnapshot).map(({ name }) => name);
+  const sentences: string[] = [];
+  if (exchanged.length > 0)
+    sentences.push(
+      `${describeExchange(exchanged, target.name)}: the project cannot return to ${target.name} a second time`,
+    );
+  if (unsaved.length > 0)
+    sentences.push(
+      `There was no room for a snapshot of the newer volume ${few(unsaved)}: its data is unchanged, and the way back takes it as it is then`,
+    );
+  return sentences.join('. ');
+}
+
+/** The openebs volumes that the project has now. */
+interface RollbackVolumes {
+  readonly replaced: readonly SavedVolume[];
+  /** The snapshot has nothing of them, so they keep their data. */
+  readonly added: readonly SavedVolume[];
+}
+
+function volumesOf({ target, kept }: Rollback): RollbackVolumes {
+  const own = volumesWithSnapshot(kept);
+  const isInTarget = (volume: SavedVolume) =>
+    volumesWithSnapshot({ volumes: target.volumes }).some(({ id }) => id === volume.id);
+  return { replaced: own.filter(isInTarget), added: own.filter((volume) => !isInTarget(volume)) };
+}
+
+async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+  const { target, kept } = rollback;
+  const { project } = target;
+  await keepImages(ctx, deps, kept);
+  const request = {
+    subject: subjectOf(deps, project),
+    snapshot: target.name,
+    keepAs: kept.name,
+    project,
+    restart: false,
+    after: { id: operation.id, step: SWITCH },
+  };
+  await runOnVolumes(ctx, deps, operation, {
+    draft: kept,
+    volumes: volumesOf(rollback).replaced,
+    begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
+    untilStep: PREPARED,
+  });
+  await limitSnapshots(ctx, deps, rollback);
+}
+
+/** The rollback does not change the data of added volumes. So a pool without room for their snapshots is no reason to refuse it. */
+async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+  const { kept } = rollback;
+  const { added } = volumesOf(rollback);
+  if (added.length === 0) return;
+  try {
+    await deps.snapshots.checkSpace(
+      ctx,
+      added.map(({ name }) => name),
+    );
+  } catch (reason) {
+    if (!hasCode(reason, 'no_space')) throw reason;
+    const volumes = kept.volumes.map((one) => (added.includes(one) ? { ...one, lacksSnapshot: true } : one));
+    await deps.files.save({ ...kept, volumes });
+  }
+}
+
+async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+  const { kept } = rollback;
+  await rejectNewContainers(ctx, deps, kept);
+  const unchanged = unchangedContainers(rollback);
+  const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
+  await switchRestartPolicies(ctx, deps.engine, replaced, 'off');
+  await stopContainers(ctx, deps.engine, kept.containers);
+  // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
+  await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: volumesOf(rollback).added });
+}
+
+/** The copy can take hours, and the later steps know only the containers from before it. */
+async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<void> {
+  const { containers } = await observeContainers(ctx, deps, kept.project);
+  const created = containers.filter(({ id }) => !kept.containers.some((one) => one.id === id));
+  if (created.length === 0) return;
+  const names = few(created.map(({ name }) => name));
+  throw new AppError(
+    'conflict',
+    `somebody has created ${names} while the rollback of project ${kept.project} copied the data: repeat the command`,
+  );
+}
+
+/** Leaves a file on this host if the command is gone, because the record of the operation is soon forgotten. */
+async function checkFiles(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { kept, target }: Rollback,
+  operation: Running,
+): Promise<void> {
+  const { project } = target;
+  if (hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
+  await deps.files.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
+  const files = differingFiles(target.deployment.files, kept.deployment.files);
+  if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(target, files));
+}
+
+/** Says what an interrupted rollback has left undone, and how to finish it. */
+export function describeUnrestoredFiles({ project, name }: Manifest, files: readonly string[]): string {
+  return (
+    `the data and the containers are rolled back, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
+    `run "docker openebs project rollback ${project} ${name}" to restore the files`
+  );
+}
+
+function askToRepeat(reason: unknown): never {
+  if (!hasCode(reason, 'conflict', 'internal', 'in_use')) throw reason;
+  const text = `${reason.message.trim()}. The volumes are rolled back already: remove the cause, and repeat the command`;
+  throw new AppError(reason.code, text, { cause: reason });
+}
+
+async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
+  const { project, keptAs } = operation.parameters;
+  await endVolumeOperations(ctx, deps, project);
+  const kept = await deps.files.find(project, keptAs);
+  try {
+    if (kept?.state !== 'draft') return;
+    if (await holdsReplacedData(ctx, deps, kept)) {
+      await operation.remark(
+        ctx,
+        'volumes are rolled back already, so the containers stay stopped: repeat the command',
+      );
+      return;
+    }
+    await switchRestartPolicies(ctx, deps.engine, kept.containers, 'on');
+    await startAgain(ctx, deps.engine, kept.containers);
+  } finally {
+    await settleUnfinished(ctx, deps, project);
+  }
+}

@@ -1,0 +1,152 @@
+/** Turns the inspection of a container into the request that creates it again, and orders containers by their dependencies. */
+import { posix } from 'node:path';
+import { containersOf, type ContainerSpec, serviceOf } from '../../docker/container-spec.js';
+import { labelsOf } from '../../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import type { SavedContainer } from './manifest.js';
+
+/** Compose compares this label of containers and networks with its files. */
+export const HASH_LABEL = 'com.docker.compose.config-hash';
+/** Entries such as `db:service_healthy:false`, with commas between them. Compose 1 does not set it. */
+const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
+
+/** Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new container for its own. */
+export function saveContainer(inspected: JsonObject): SavedContainer {
+  const id = asText(inspected['Id']);
+  const config = asObject(inspected['Config']);
+  const spec = {
+    ...configOf(inspected),
+    HostConfig: hostConfigOf(inspected),
+    NetworkingConfig: { EndpointsConfig: endpointsOf(inspected) },
+  };
+  return {
+    id,
+    name: asText(inspected['Name']).replace(/^\//, ''),
+    service: serviceOf(config),
+    image: { reference: asText(config['Image']), id: asText(inspected['Image']) },
+    wasRunning: isRunning(inspected),
+    spec,
+    copiedFiles: [],
+  };
+}
+
+/** True for an inspected container that runs, is paused, or waits for its restart. */
+export function isRunning(inspected: JsonObject | null): boolean {
+  return asObject(inspected?.['State'])['Running'] === true;
+}
+
+/** Leaves out what the engine has filled in for this one container, and would reject or misread in a request. */
+function configOf(inspected: JsonObject): JsonObject {
+  const { Hostname, Domainname, ExposedPorts, Entrypoint, ...rest } = asObject(inspected['Config']);
+  const { NetworkMode, UTSMode } = asObject(inspected['HostConfig']);
+  // Without an entrypoint in the request, the engine would use that of the image, which the user may have switched off.
+  const config = { ...rest, Entrypoint: asList(Entrypoint).length > 0 ? Entrypoint : [''] };
+  if (asText(NetworkMode).startsWith('container:')) return config;
+  const isChosen = Hostname !== shortIdOf(inspected) && UTSMode !== 'host';
+  return { ...config, Domainname, ExposedPorts, Hostname: isChosen ? Hostname : '' };
+}
+
+/** Names the anonymous volumes, so that the new container gets the same ones. */
+function hostConfigOf(inspected: JsonObject): JsonObject {
+  const hostConfig = asObject(inspected['HostConfig']);
+  const volumes = asList(inspected['Mounts'])
+    .map(asObject)
+    .filter(({ Type }) => Type === 'volume');
+  const volumeAt = (target: unknown) => volumes.find(({ Destination }) => isSamePath(Destination, target));
+  const mounts = asList(hostConfig['Mounts'])
+    .map(asObject)
+    .map((mount) => ({
+      ...mount,
+      Source: volumeAt(mount['Target'])?.['Name'] ?? mount['Source'],
+      Target: mount['Target'],
+    }));
+  const binds = asList(hostConfig['Binds']).map((bind) => asText(bind).split(':')[1]);
+  const targets = [...binds, ...mounts.map(({ Target }) => Target)];
+  const anonymous = volumes
+    .filter(({ Destination }) => !targets.some((target) => isSamePath(target, Destination)))
+    .map(({ Name, Destination, RW }) => ({
+      Type: 'volume',
+      Source: Name,
+      Target: Destination,
+      ReadOnly: RW === false,
+    }));
+  return { ...hostConfig, Mounts: [...mounts, ...anonymous] };
+}
+
+function isSamePath(one: unknown, other: unknown): boolean {
+  return posix.resolve('/', asText(one)) === posix.resolve('/', asText(other));
+}
+
+/** Keeps what the user has asked for, without the addresses that the engine has assigned. */
+function endpointsOf(inspected: JsonObject): JsonObject {
+  const networks = Object.entries(asObject(asObject(inspected['NetworkSettings'])['Networks']));
+  return Object.fromEntries(
+    networks.map(([name, endpoint]) => {
+      const { Aliases, DriverOpts, GwPriority, IPAMConfig, Links } = asObject(endpoint);
+      const aliases = asList(Aliases).filter((alias) => alias !== shortIdOf(inspected));
+      return [name, { Aliases: aliases, DriverOpts, GwPriority, IPAMConfig, Links }];
+    }),
+  );
+}
+
+function shortIdOf(inspected: JsonObject): string {
+  return asText(inspected['Id']).slice(0, 12);
+}
+
+/** Replaces the IDs of other containers in `--network`, `--pid`, `--ipc` and `--volumes-from`. */
+export function withNewIds(spec: ContainerSpec, newIds: ReadonlyMap<string, string>): ContainerSpec {
+  const hostConfig = asObject(spec['HostConfig']);
+  const replace = (text: unknown) => asText(text).replace(/[0-9a-f]{64}/, (id) => newIds.get(id) ?? id);
+  const { IpcMode, NetworkMode, PidMode, VolumesFrom } = hostConfig;
+  return {
+    ...spec,
+    HostConfig: {
+      ...hostConfig,
+      IpcMode: replace(IpcMode),
+      NetworkMode: replace(NetworkMode),
+      PidMode: replace(PidMode),
+      VolumesFrom: asList(VolumesFrom).map(replace),
+    },
+  };
+}
+
+/** A container that must run before another one starts. */
+export interface Dependency {
+  readonly container: SavedContainer;
+  readonly mustBeHealthy: boolean;
+  /** True if Compose restarts the other container when it replaces this one. */
+  readonly restartsWithIt: boolean;
+}
+
+/** Returns the containers among `others` that a container depends on. */
+export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedContainer[]): Dependency[] {
+  const label = labelsOf(spec)[DEPENDS_ON_LABEL];
+  const entries = asText(label)
+    .split(',')
+    .filter((entry) => entry !== '')
+    .map((entry) => entry.split(':'));
+  const used = containersOf(spec).map((key) => key.replace(/^\//, ''));
+  return others.flatMap((container) => {
+    const entry = entries.find(([service]) => service === container.service);
+    if (!entry && !used.includes(container.id) && !used.includes(container.name)) return [];
+    return {
+      container,
+      mustBeHealthy: entry?.[1] === 'service_healthy',
+      restartsWithIt: entry?.[2] === 'true',
+    };
+  });
+}
+
+/** Puts each container after those that it depends on. Otherwise, and in a cycle, the order stays. */
+export function inDependencyOrder(containers: readonly SavedContainer[]): SavedContainer[] {
+  const visited = new Set<SavedContainer>();
+  const ordered: SavedContainer[] = [];
+  const visit = (container: SavedContainer) => {
+    if (visited.has(container)) return;
+    visited.add(container);
+    for (const dependency of dependenciesOf(container, containers)) visit(dependency.container);
+    ordered.push(container);
+  };
+  containers.forEach(visit);
+  return ordered;
+}

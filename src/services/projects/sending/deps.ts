@@ -1,0 +1,16 @@
+/** What it takes to send a project to another host. */
+import type { LinkCalls } from '../../../cluster/link/link.js';
+import type { ProjectDeps } from '../deps.js';
+import type { ProjectHosts } from './project-hosts.js';
+
+/** The parts that all files of this folder use. */
+export interface SendingDeps extends ProjectDeps {
+  readonly hosts: ProjectHosts;
+  readonly link: Pick<LinkCalls, 'request' | 'stream'>;
+  /** Waits until the disk of this host has a file or a small directory. */
+  readonly syncOnHost: (hostPath: string) => Promise<void>;
+  /** Runs a call of the engine, during which the driver answers once that it does not have this volume. */
+  readonly denyVolumeOnce: (name: string, call: () => Promise<void>) => Promise<void>;
+  /** The setting CLUSTER_API of this host. */
+  readonly sharesEngine: boolean;
+}

@@ -1,0 +1,122 @@
+/** Gives another host the images of a project. It needs no registry, and changes no tag of that host. */
+import type { Ctx } from '../../../context.js';
+import { builtAt, isSameImage } from '../../../docker/images.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { asText, type JsonObject } from '../../../lib/json.js';
+import type { RunningOperation } from '../../../operations/operation.js';
+import { type IsTagKept, sentTagOf } from '../kept-images.js';
+import { type Deployment, imagesOf, type Manifest, type SavedImage } from '../manifest.js';
+import type { SendingDeps } from './deps.js';
+
+/** The ID of an image on this host -> its ID on the other one. They differ if the engines store images in different ways. */
+export type ImageIds = Readonly<Record<string, string>>;
+
+/** Asks for images on another host. */
+export interface ImageDelivery extends Pick<RunningOperation<unknown>, 'reportProgress'> {
+  readonly project: string;
+  readonly node: string;
+  readonly images: readonly SavedImage[];
+  /** The tag that keeps a copy there. By default, one that `releaseSentImages` removes. */
+  readonly tagOf?: (image: SavedImage) => string;
+}
+
+/** Something that names images. */
+type WithImages = Pick<Manifest, 'containers' | 'deployment'>;
+
+/** Copies the images that the other host lacks, and skips those that this host has lost. */
+export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDelivery): Promise<ImageIds> {
+  const { project, node, tagOf = (image: SavedImage) => sentTagOf(project, image) } = delivery;
+  const engine = deps.hosts.engineOf(node);
+  const ids: Record<string, string> = {};
+  const lacking: SavedImage[] = [];
+  let [doneBytes, totalBytes] = [0, 0];
+  for (const image of new Map(delivery.images.map((one) => [one.id, one])).values()) {
+    const here = await deps.engine.inspect(ctx, 'images', image.id);
+    if (here === null) continue;
+    const there = await findImage(ctx, engine, [image.id, tagOf(image), image.reference], here);
+    if (there !== null) ids[image.id] = there;
+    else {
+      lacking.push(image);
+      totalBytes += Number(here['Size'] ?? 0);
+    }
+  }
+  const onBytes = (bytes: number) => {
+    doneBytes += bytes;
+    delivery.reportProgress(doneBytes, Math.max(doneBytes, totalBytes));
+  };
+  for (const image of lacking) {
+    const id = await deps.hosts.copyImage(ctx, { id: image.id, node, onBytes });
+    // Without a tag, `docker image prune` would delete the image before its container exists.
+    await engine.tag(ctx, id, tagOf(image));
+    ids[image.id] = id;
+    await failPoint('after project has sent an image');
+  }
+  return ids;
+}
+
+async function findImage(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  names: readonly string[],
+  wanted: JsonObject,
+): Promise<string | null> {
+  for (const name of names) {
+    const found = await engine.inspect(ctx, 'images', name);
+    if (found && isSameImage(found, wanted)) return asText(found['Id']);
+  }
+  return null;
+}
+
+/** Returns a deployment with the IDs that its images have on the other host. */
+export function withSentImages(deployment: Deployment, ids: ImageIds): Deployment {
+  return { ...deployment, images: deployment.images.map((one) => ({ ...one, id: ids[one.id] ?? one.id })) };
+}
+
+/** Returns a parcel or a manifest with the IDs that its images have on the other host. */
+export function withImageIds<Described extends WithImages>(described: Described, ids: ImageIds): Described {
+  return withImagesChanged(described, (image) => ({ ...image, id: ids[image.id] ?? image.id }));
+}
+
+/**
+ * Names each image by its ID if its tag means another image on that engine, unless that one is older. Taking the tag would downgrade
+ * the other projects there at their next `up`.
+ */
+export async function sparingNewerTags<Described extends WithImages>(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  described: Described,
+): Promise<Described> {
+  const spared = new Set<SavedImage>();
+  for (const image of [...described.containers.map((one) => one.image), ...described.deployment.images]) {
+    const tagged = await engine.inspect(ctx, 'images', image.reference);
+    const own = await engine.inspect(ctx, 'images', image.id);
+    if (tagged && own && keepsTag(tagged, own)) spared.add(image);
+  }
+  return withImagesChanged(described, (image) =>
+    spared.has(image) ? { ...image, reference: image.id } : image,
+  );
+}
+
+/** Spares the tags that other projects give to newer images after `sparingNewerTags`, because they arrive at the same time. */
+export function newerThanOwn(described: WithImages): IsTagKept {
+  const own = imagesOf(described).map(({ id }) => id);
+  return (tagged, arriving) => !own.includes(asText(tagged['Id'])) && keepsTag(tagged, arriving);
+}
+
+/** True if an image keeps its tag when another one arrives that had the same tag on its host. */
+export function keepsTag(tagged: JsonObject, arriving: JsonObject): boolean {
+  return !isSameImage(tagged, arriving) && builtAt(tagged) >= builtAt(arriving);
+}
+
+function withImagesChanged<Described extends WithImages>(
+  described: Described,
+  change: (image: SavedImage) => SavedImage,
+): Described {
+  const { containers, deployment } = described;
+  return {
+    ...described,
+    containers: containers.map((one) => ({ ...one, image: change(one.image) })),
+    deployment: { ...deployment, images: deployment.images.map(change) },
+  };
+}

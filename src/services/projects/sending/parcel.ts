@@ -1,0 +1,75 @@
+/** Describes a project so that another host can run it, and creates it there. */
+import type { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { ProjectDeps } from '../deps.js';
+import { withCopiedFiles } from '../draft.js';
+import { type Configuration, manifestShape } from '../manifest.js';
+import { observeProject, withImages } from '../observation.js';
+import { stopContainers, switchRestartPolicies } from '../lifecycle.js';
+import {
+  createContainers,
+  createNetworks,
+  isOwnNetwork,
+  removeDuplicates,
+  removeIfUnused,
+} from '../replacement.js';
+import { newerThanOwn } from './images.js';
+
+/** Checks a `Parcel`. */
+export const parcelShape = manifestShape.pick({
+  project: true,
+  containers: true,
+  networks: true,
+  volumes: true,
+  deployment: true,
+});
+/** The configuration of a project. It contains secrets: it never goes into shared state or a log. */
+export type Parcel = z.infer<typeof parcelShape>;
+
+/** Describes a project as it is on this host now. */
+export async function packProject(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  configuration: Configuration,
+): Promise<Parcel> {
+  const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
+  const deployment = await withImages(ctx, deps, configuration);
+  const containers = await Promise.all(
+    objects.containers.map((one) => withCopiedFiles(ctx, deps, one, deployment)),
+  );
+  return { ...objects, project, containers, deployment };
+}
+
+/**
+ * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes, because an engine
+ * mounts them when it creates a container.
+ * @param parcel with the IDs that the images have on that engine
+ */
+export async function unpackProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
+  const own = parcel.networks.filter((network) => isOwnNetwork(parcel.project, network));
+  await createNetworks(ctx, { engine }, own);
+  for (const network of parcel.networks.filter((one) => !own.includes(one)))
+    await removeDuplicates(ctx, { engine }, network);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
+}
+
+/** Stops the containers of a project for good, and removes them with its networks. Its volumes stay. */
+export async function removeProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
+  const { project, containers, networks } = parcel;
+  const existing = new Set(await engine.labeledContainers(ctx, project));
+  const present = containers.filter(({ id }) => existing.has(id));
+  await switchRestartPolicies(ctx, engine, present, 'off');
+  await stopContainers(ctx, engine, present);
+  for (const { id } of present.toReversed()) await engine.remove(ctx, 'containers', id);
+  for (const network of networks.filter((one) => isOwnNetwork(project, one)))
+    await removeIfUnused(ctx, { engine }, network.name);
+}
+
+/** Returns the names of the volumes that the containers of a project mount, except local ones. */
+export function mountedVolumesOf({ volumes }: Parcel): string[] {
+  return volumes
+    .filter(({ isMounted, spec }) => isMounted && spec['Driver'] !== 'local')
+    .map(({ name }) => name);
+}

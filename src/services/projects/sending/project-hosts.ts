@@ -1,0 +1,43 @@
+/** The contract for the engines and files of the hosts of the cluster. It needs CLUSTER_API=on on the other host. */
+import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import type { Ctx } from '../../../context.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { TarFile } from '../../../lib/tar.js';
+
+/** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
+export interface ProjectHosts {
+  /** Asks all hosts for containers of a project. */
+  search(ctx: Ctx, project: string): Promise<ProjectSearch>;
+  engineOf(node: string): ProjectEngine;
+  /** Returns a word such as `amd64`. */
+  architectureOf(ctx: Ctx, node: string): Promise<string>;
+  /** Copies an image of this host without its tags, and returns its ID on the other host. */
+  copyImage(ctx: Ctx, copy: ImageCopy): Promise<string>;
+  kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind>;
+  /** Returns a file, or the files below a directory. Null if they have more than 1 MiB. */
+  read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null>;
+  /** Copies what `read` can return from this host to the same path of another one, with owners, modes and missing parents. */
+  copyPath(ctx: Ctx, node: string, path: string): Promise<void>;
+  /** Returns a tar archive of a file or directory of this host, with owners and modes. Null if it has more than 1 MiB. */
+  pack(ctx: Ctx, path: string): Promise<Buffer | null>;
+  /** Like `pack`, for a directory without its content. */
+  packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
+  /** Writes what another host has packed at this path. Its parent must exist. */
+  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
+}
+
+/** Where a project is. */
+export interface ProjectSearch {
+  readonly nodes: readonly string[];
+  /** One sentence for each host that did not answer. */
+  readonly failures: readonly string[];
+}
+
+/** Asks for the copy of an image. */
+export interface ImageCopy {
+  readonly id: string;
+  /** The host that gets it. */
+  readonly node: string;
+  /** Gets the length of each part that was sent. */
+  readonly onBytes: (bytes: number) => void;
+}

@@ -1,0 +1,177 @@
+/** What the plugin of the receiving host does for a project. All else goes through its engine. */
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { PublishedPort } from '../../../docker/container-spec.js';
+import { AppError } from '../../../errors.js';
+import { parseJson } from '../../../lib/json.js';
+import { sleep } from '../../../lib/sleep.js';
+import { parseSnapshotName } from '../../../lib/snapshot-names.js';
+import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
+import { isArriving } from '../../../volumes/records/moving.js';
+import { keepImages, recordDeployment } from '../kept-images.js';
+import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
+import type { SendingDeps } from './deps.js';
+import { problemOfPort } from './ports.js';
+import { relabelRoute, relabelVolume } from './volume-labels.js';
+
+/** Asks a host what is in the way of a project. */
+interface Question {
+  readonly project: string;
+  readonly ports: readonly PublishedPort[];
+}
+
+/** What a host has that is in the way. */
+interface Answer {
+  /** The names of its snapshots of a project with this name. */
+  readonly snapshots: readonly string[];
+  readonly portProblems: readonly string[];
+}
+
+/** Asks a host for what its engine cannot tell. */
+export const surveyRoute: RequestRoute<Question, Answer> = {
+  name: 'project-survey',
+  action: 'send a project to',
+  input: z.object({
+    project: z.string(),
+    ports: z.array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() })),
+  }),
+  output: z.object({ snapshots: z.array(z.string()), portProblems: z.array(z.string()) }),
+  timeoutMs: 20_000,
+};
+
+/** Takes the names of volumes, and answers when the host can mount them. */
+export const volumesRoute: RequestRoute<readonly string[], null> = {
+  name: 'project-volumes',
+  action: 'wait for the volumes on',
+  input: z.array(z.string()),
+  output: z.null(),
+};
+
+/** Takes the paths that were copied to a host, and answers when its disk has them. */
+export const syncRoute: RequestRoute<readonly string[], null> = {
+  name: 'project-sync',
+  action: 'wait for the files on',
+  input: z.array(z.string().startsWith('/')),
+  output: z.null(),
+};
+
+/** Takes the name of a project, and a `History` as its body, which can be too large for a request. */
+const historyRoute: Route<string> = {
+  name: 'project-history',
+  action: 'send the snapshots of a project to',
+  input: z.string(),
+};
+
+const historyShape = z.object({
+  manifests: z.array(manifestShape),
+  /** The newest is first. */
+  deployments: z.array(deploymentShape),
+});
+/** What a host knows about the past of a project. It contains secrets. */
+export type History = z.infer<typeof historyShape>;
+
+const POLL_MS = 100;
+/** A release first writes the page cache. */
+const RELEASE_MS = 120_000;
+
+/** Lets other hosts send projects to this one. */
+export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): void {
+  link.serveRequest(ctx, surveyRoute, async (_caller, { input: { project, ports } }) => {
+    requireSharedEngine(deps);
+    const { manifests, damaged } = await deps.files.list(parseProjectName(project));
+    const portProblems: string[] = [];
+    for (const port of ports) portProblems.push((await problemOfPort(port)) ?? '');
+    return {
+      snapshots: [...manifests.map(({ name }) => name), ...damaged],
+      portProblems: portProblems.filter((problem) => problem !== ''),
+    };
+  });
+  link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
+    untilMountable(caller, deps, input).then(() => null),
+  );
+  link.serveRequest(ctx, syncRoute, async (caller, { input }) => {
+    requireSharedEngine(deps);
+    await syncCopies(caller, deps, input);
+    return null;
+  });
+  link.serveRequest(ctx, relabelRoute, async (caller, { input }) => {
+    requireSharedEngine(deps);
+    await relabelVolume(caller, deps, input);
+    return null;
+  });
+  link.serveStream(ctx, historyRoute, async (caller, { input, body }) => {
+    requireSharedEngine(deps);
+    await addHistory(caller, deps, parseProjectName(input), await text(body));
+    return Readable.from([]);
+  });
+}
+
+/**
+ * Checks that this host takes part in the moves of projects. Whoever sends one chooses what root runs and writes.
+ * @throws `invalid_argument` if CLUSTER_API is off
+ */
+export function requireSharedEngine({ node, records, sharesEngine }: SendingDeps): void {
+  if (sharesEngine) return;
+  throw new AppError(
+    'invalid_argument',
+    `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo docker openebs set CLUSTER_API=on" there`,
+  );
+}
+
+/**
+ * Syncs files that the engine has written. It does not do that itself, so they would be empty after a power failure. Never rejects: some
+ * file systems cannot sync a directory.
+ */
+export async function syncCopies(ctx: Ctx, deps: SendingDeps, paths: readonly string[]): Promise<void> {
+  for (const path of paths)
+    await deps.syncOnHost(path).catch((err: unknown) => {
+      ctx.log.warn({ err, path }, 'cannot sync a file of a project');
+    });
+}
+
+/** Adds snapshots and deployments to those that another host has of a project, and keeps their images there. It can be repeated. */
+export async function sendHistory(
+  ctx: Ctx,
+  { link }: SendingDeps,
+  { project, node }: { readonly project: string; readonly node: string },
+  history: History,
+): Promise<void> {
+  const body = Readable.from([Buffer.from(JSON.stringify(history))]);
+  await text(await link.stream(ctx, node, historyRoute, { input: project, body }));
+}
+
+async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: string): Promise<void> {
+  // The error of a parser could quote a password.
+  const { data: history } = historyShape.safeParse(parseJson(json));
+  if (!history) throw new AppError('invalid_argument', 'it cannot read them: upgrade its plugin');
+  for (const sent of history.manifests) {
+    const manifest = { ...sent, project, name: parseSnapshotName(sent.name) };
+    await keepImages(ctx, deps, manifest);
+    await deps.files.save(manifest);
+  }
+  const [newest, ...older] = history.deployments;
+  for (const deployment of older.toReversed()) await deps.files.addDeployment(project, deployment);
+  if (newest) await recordDeployment(ctx, deps, project, newest);
+}
+
+/**
+ * Waits until no other host uses these volumes, none is between two places, and this host has their newest records. It gives up silently: the start of a
+ * container then says what is wrong.
+ */
+export async function untilMountable(
+  ctx: Ctx,
+  { node, records }: SendingDeps,
+  names: readonly string[],
+): Promise<void> {
+  const end = performance.now() + RELEASE_MS;
+  for (const name of names)
+    for (;;) {
+      const volume = await records.fetch(ctx, name);
+      if (volume === null || performance.now() > end) break;
+      if ((records.usedBy(volume) ?? node) === node && !isArriving(volume)) break;
+      await sleep(POLL_MS, ctx.signal);
+      ctx.signal.throwIfAborted();
+    }
+}

@@ -1,0 +1,55 @@
+/**
+ * Lets another host choose the subnets that no user has chosen. An engine avoids the routes of its host only if it chooses itself,
+ * and it does not show who has chosen a subnet.
+ */
+import type { Ctx } from '../../../context.js';
+import { asObject, asText } from '../../../lib/json.js';
+import type { SavedNetwork } from '../manifest.js';
+import { isOwnNetwork } from '../replacement.js';
+import type { SendingDeps } from './deps.js';
+import type { Parcel } from './parcel.js';
+
+type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
+
+/** The keys of a Compose file that name a subnet, or files with more networks. */
+const MAY_NAME_SUBNET = /\b(subnet|include)["']?\s*:/;
+
+/**
+ * Removes the subnets from the networks of a project, if its Compose files prove that the engine has chosen them.
+ * @param texts those of the Compose files; undefined for one that cannot be read
+ */
+export function withoutAutomaticSubnets(parcel: Parcel, texts: readonly (string | undefined)[]): Parcel {
+  const isProven =
+    texts.length > 0 && texts.every((text) => text !== undefined && !MAY_NAME_SUBNET.test(text));
+  if (!isProven || hasFixedAddress(parcel)) return parcel;
+  const networks = parcel.networks.map((one) =>
+    isOwnNetwork(parcel.project, one) ? withoutSubnets(one) : one,
+  );
+  return { ...parcel, networks };
+}
+
+function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
+  return { ...network, spec: { ...spec, IPAM: { ...asObject(spec['IPAM']), Config: [] } } };
+}
+
+/** True if a container asks for a certain IP address, so that its network needs its subnet. */
+export function hasFixedAddress({ containers }: Parcel): boolean {
+  return containers
+    .flatMap(({ spec }) => Object.values(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])))
+    .flatMap((endpoint) => Object.values(asObject(asObject(endpoint)['IPAMConfig'])))
+    .some((address) => asText(address) !== '');
+}
+
+/** Reads the Compose files of a project of this host for `withoutAutomaticSubnets`. */
+export async function readComposeTexts(
+  ctx: Ctx,
+  { hosts, node }: Deps,
+  parcel: Parcel,
+): Promise<(string | undefined)[]> {
+  const texts: (string | undefined)[] = [];
+  for (const path of parcel.deployment.source.files) {
+    const isFile = (await hosts.kindOf(ctx, node, path)) === 'file';
+    texts.push(isFile ? (await hosts.read(ctx, node, path))?.[0]?.content : undefined);
+  }
+  return texts;
+}

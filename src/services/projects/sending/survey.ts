@@ -1,0 +1,216 @@
+/** Finds out whether a project can run on another host, and what it would lack there. Changes nothing. */
+import type { Ctx } from '../../../context.js';
+import { containersOf, portsOf } from '../../../docker/container-spec.js';
+import { isSameImage, runsOn } from '../../../docker/images.js';
+import type { ProjectEngine } from '../../../docker/project-engine.js';
+import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { asObject, asText } from '../../../lib/json.js';
+import { few } from '../../../lib/text.js';
+import type { SavedImage, SavedNetwork, SavedVolume } from '../manifest.js';
+import { observeContainers } from '../observation.js';
+import { isOwnNetwork } from '../replacement.js';
+import type { SendingDeps } from './deps.js';
+import { type Finding, loss, note, obstacle } from './findings.js';
+import { keepsTag } from './images.js';
+import type { Parcel } from './parcel.js';
+import { type PathSurvey, surveyPaths } from './paths.js';
+import { surveyRoute } from './routes.js';
+
+/** What a project would find on another host. */
+export interface Survey extends PathSurvey {
+  /** The volumes of other drivers that its containers would create there. */
+  readonly newVolumes: string[];
+}
+
+/** A project, and the host that it is to run on. */
+interface Subject {
+  readonly deps: SendingDeps;
+  readonly parcel: Parcel;
+  readonly node: string;
+  /** Of that host. */
+  readonly engine: ProjectEngine;
+  /** The name of that host. */
+  readonly host: string;
+}
+
+/**
+ * Compares what a project needs with what another host has.
+ * @throws `unavailable` if that host is; `invalid_argument` if its setting CLUSTER_API is off
+ */
+export async function surveyHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: string): Promise<Survey> {
+  const findings = await askPlugin(ctx, deps, parcel, node);
+  const subject = {
+    deps,
+    parcel,
+    node,
+    engine: deps.hosts.engineOf(node),
+    host: deps.records.nodeName(node),
+  };
+  findings.push(...(await surveyContainers(ctx, subject)), ...surveyReferences(subject));
+  const architecture = await deps.hosts.architectureOf(ctx, node);
+  for (const { image } of new Map(parcel.containers.map((one) => [one.image.id, one])).values())
+    findings.push(...(await surveyImage(ctx, subject, image, architecture)));
+  for (const network of parcel.networks) findings.push(...(await surveyNetwork(ctx, subject, network)));
+  const newVolumes: string[] = [];
+  for (const volume of parcel.volumes) {
+    if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
+      findings.push(
+        ...(await surveyUsers(ctx, subject, volume)),
+        ...(await surveyBorrowed(ctx, subject, volume)),
+      );
+      continue;
+    }
+    const isThere = (await subject.engine.inspect(ctx, 'volumes', volume.name)) !== null;
+    if (!isThere) newVolumes.push(volume.name);
+    findings.push(...surveyForeignVolume(subject, volume, isThere));
+  }
+  const paths = await surveyPaths(ctx, deps, parcel, node);
+  return { ...paths, newVolumes, findings: [...findings, ...paths.findings] };
+}
+
+/** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
+export async function surveyOwnHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel): Promise<Survey> {
+  const findings: Finding[] = [];
+  for (const volume of parcel.volumes.filter(({ id }) => id !== null))
+    findings.push(...(await surveyUsers(ctx, { deps, parcel }, volume)));
+  return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
+}
+
+async function askPlugin(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: string): Promise<Finding[]> {
+  const { project, containers } = parcel;
+  const host = deps.records.nodeName(node);
+  const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
+  const { snapshots, portProblems } = await deps.link.request(ctx, node, surveyRoute, { project, ports });
+  const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
+  if (snapshots.length === 0) return findings;
+  const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs project rm ${project} ${snapshots.join(' ')}"`;
+  return [...findings, obstacle(text)];
+}
+
+async function surveyContainers(ctx: Ctx, { deps, parcel, engine, host }: Subject): Promise<Finding[]> {
+  const { containers: namesakes } = await observeContainers(ctx, { ...deps, engine }, parcel.project);
+  if (namesakes.length > 0)
+    return [
+      obstacle(
+        `host ${host} has a project ${parcel.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
+      ),
+    ];
+  const findings: Finding[] = [];
+  for (const { name } of parcel.containers)
+    if (await engine.inspect(ctx, 'containers', name))
+      findings.push(obstacle(`host ${host} has a container with the name ${name}: rename or remove it`));
+  return findings;
+}
+
+/** Checks what the containers say about other containers and about hosts. */
+function surveyReferences({ parcel: { containers }, node, host }: Subject): Finding[] {
+  const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
+  return containers.flatMap(({ name, spec }) => {
+    const findings = containersOf(spec)
+      .filter((key) => !isMember(key))
+      .map((key) => obstacle(`${name} uses the container ${key}, which is not a part of the project`));
+    const pinned = asText(labelsOf(spec)['openebs.node']);
+    if (['', node, host].includes(pinned)) return findings;
+    return [
+      ...findings,
+      note(`${name} has the label openebs.node=${pinned}: change it before the next update`),
+    ];
+  });
+}
+
+async function surveyImage(
+  ctx: Ctx,
+  { deps, engine, host }: Subject,
+  { id, reference }: SavedImage,
+  architecture: string,
+): Promise<Finding[]> {
+  const own = await deps.engine.inspect(ctx, 'images', id);
+  if (own === null) return [obstacle(`its image ${reference} was removed: run "docker compose up -d" first`)];
+  if (!runsOn(own, architecture))
+    return [
+      obstacle(
+        `its image ${reference} is for ${asText(own['Architecture'])}, but host ${host} needs ${architecture}`,
+      ),
+    ];
+  const tagged = await engine.inspect(ctx, 'images', reference);
+  if (tagged === null || isSameImage(tagged, own)) return [];
+  const text = keepsTag(tagged, own)
+    ? `the tag ${reference} means another image on host ${host}: "docker compose up" there will change to that one`
+    : `the tag ${reference} means an older image on host ${host}, and will mean that of the project`;
+  return [note(text)];
+}
+
+async function surveyNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): Promise<Finding[]> {
+  const { deps, parcel, engine, host } = subject;
+  const { name } = network;
+  const there = await engine.inspect(ctx, 'networks', name);
+  if (!isOwnNetwork(parcel.project, network))
+    return there ? [] : [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
+  if (there && labelsOf(there)[PROJECT_LABEL] !== parcel.project)
+    return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
+  const joined = Object.entries(asObject((await deps.engine.inspect(ctx, 'networks', name))?.['Containers']));
+  const others = joined
+    .filter(([id]) => !parcel.containers.some((one) => one.id === id))
+    .map(([, endpoint]) => asText(asObject(endpoint)['Name']));
+  return others.length === 0 ? [] : [note(`${few(others)} in its network ${name} will no longer reach it`)];
+}
+
+/** True also for an openebs volume that belongs to another project. */
+async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedVolume): Promise<boolean> {
+  return spec['Driver'] !== 'local' && (await records.fetch(ctx, name)) !== null;
+}
+
+/** Only one host at a time can use a volume. */
+async function surveyUsers(
+  ctx: Ctx,
+  { deps, parcel }: Pick<Subject, 'deps' | 'parcel'>,
+  { name }: SavedVolume,
+): Promise<Finding[]> {
+  const { records } = deps;
+  const users = await deps.containers.volumeUsers(ctx, name);
+  const others = users.filter((user) => !parcel.containers.some((one) => one.name === user));
+  if (others.length > 0)
+    return [obstacle(`other containers use its volume ${name}: stop ${few(others)} first`)];
+  const record = await records.fetch(ctx, name);
+  const user = (record && records.usedBy(record)) ?? deps.node;
+  if (user !== deps.node)
+    return [
+      obstacle(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
+    ];
+  return [];
+}
+
+/** Checks an openebs volume of another project. `introduceVolumes` checks the others. */
+async function surveyBorrowed(
+  ctx: Ctx,
+  { engine, host }: Subject,
+  { name, id }: SavedVolume,
+): Promise<Finding[]> {
+  if (id !== null) return [];
+  if ((await engine.inspect(ctx, 'volumes', name))?.['Driver'] === 'local')
+    return [obstacle(`host ${host} has a local volume with the name ${name}: remove that one`)];
+  return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
+}
+
+/** True for a volume of Docker's own driver that keeps no data on its host. */
+export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): boolean {
+  const { device, type } = asObject(DriverOpts);
+  // The device of NFS or CIFS names a server: `:/path`, `//server/share`.
+  return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(asText(device)));
+}
+
+function surveyForeignVolume({ parcel, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
+  if (isOnEveryHost(volume)) return [];
+  const {
+    name,
+    spec: { Driver },
+  } = volume;
+  const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;
+  const instead = isThere ? `that of host ${host}` : 'a new one';
+  const remedy =
+    Driver === 'local'
+      ? `. "docker openebs project import ${parcel.project}" makes named volumes movable`
+      : '';
+  return [loss(`volume ${shown} of the driver ${asText(Driver)} is not copied: it gets ${instead}${remedy}`)];
+}

@@ -1,0 +1,64 @@
+/** Gives the engine of the new host the labels of a project's volumes, by which Compose knows them. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { labelsOf } from '../../../lib/container-labels.js';
+import { asObject, type JsonObject } from '../../../lib/json.js';
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import type { SendingDeps } from './deps.js';
+import type { Parcel } from './parcel.js';
+
+/** A volume, and the request that has created it. */
+interface LabeledVolume {
+  readonly name: string;
+  readonly spec: JsonObject;
+}
+
+/** Asks a host for `relabelVolume`. */
+export const relabelRoute: RequestRoute<LabeledVolume, null> = {
+  name: 'project-relabel',
+  action: 'send the labels of a volume to',
+  input: z.object({ name: z.string(), spec: z.record(z.string(), z.unknown()) }),
+  output: z.null(),
+};
+
+/**
+ * Creates the project's openebs volumes in the engine of a host, with their labels and options.
+ * @throws `conflict` if a name means another volume there
+ */
+export async function introduceVolumes(
+  ctx: Ctx,
+  deps: SendingDeps,
+  node: string,
+  { volumes }: Parcel,
+): Promise<void> {
+  const isHere = node === deps.node;
+  const engine = isHere ? deps.engine : deps.hosts.engineOf(node);
+  for (const { name, id, spec } of volumes.filter((one) => one.id !== null)) {
+    await engine.create(ctx, 'volumes', name, spec);
+    const found = await engine.inspect(ctx, 'volumes', name);
+    if (asObject(found?.['Status'])['id'] !== id)
+      throw new AppError('conflict', `it has another volume with the name ${name}: remove that one`);
+    if (Object.entries(labelsOf(spec)).every(([key, value]) => labelsOf(found)[key] === value)) continue;
+    const relabeling = isHere
+      ? relabelVolume(ctx, deps, { name, spec })
+      : deps.link.request(ctx, node, relabelRoute, { name, spec });
+    // Without the labels, Compose only warns.
+    await relabeling.catch((err: unknown) => {
+      ctx.log.warn({ volume: name, err }, 'cannot give a volume its labels on the new host');
+    });
+  }
+}
+
+/**
+ * Replaces the labels that the engine of this host has for a volume. An engine ignores new labels once it has seen a volume, even in a
+ * `docker volume inspect`. It forgets one only if the driver denies it, and then also forgets its containers: so it must have none.
+ */
+export async function relabelVolume(
+  ctx: Ctx,
+  deps: SendingDeps,
+  { name, spec }: LabeledVolume,
+): Promise<void> {
+  if ((await deps.containers.volumeUsers(ctx, name, 'all')).length > 0) return;
+  await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
+}

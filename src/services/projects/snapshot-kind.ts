@@ -1,0 +1,120 @@
+/** The operation that turns a draft into a project snapshot. It reserves no volumes: the snapshot of the volumes does that. */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
+import type { ProjectDeps } from './deps.js';
+import { keepImages, recordDeployment } from './kept-images.js';
+import { startAgain, stillStopped, stopContainers } from './lifecycle.js';
+import type { Manifest, SavedContainer } from './manifest.js';
+import { completeSnapshot, settleUnfinished } from './removal.js';
+import { removeOldUpdates } from './retention.js';
+import { endVolumeOperations, snapshotVolumes } from './volume-operations.js';
+
+/** The name of this kind of operation. */
+export const PROJECT_SNAPSHOT = 'project snapshot';
+
+const parametersShape = z.object({
+  project: z.string(),
+  snapshot: z.string(),
+  /** IDs of containers that Compose is about to replace. They stop before the snapshot, and not after it. */
+  stop: z.array(z.string()),
+  /** How many automatic snapshots stay. Null: this is no automatic one. */
+  keep: z.int().positive().nullable(),
+  /** The snapshot fails if writers are expected to wait for longer. */
+  maxHoldMs: z.number().optional(),
+});
+/** What a project snapshot needs besides its draft. */
+export type SnapshotParameters = z.infer<typeof parametersShape>;
+type Running = RunningOperation<SnapshotParameters>;
+
+/** The last step. The snapshot is complete when it begins. */
+export const HANDOVER = 'waiting for Compose to replace the stopped containers';
+const HANDOVER_MS = 30_000;
+const HANDOVER_POLL_MS = 200;
+
+/** Tells whether a request waits for the end of an operation. */
+export type IsAwaited = (operation: string) => boolean;
+
+/** Creates the kind. */
+export function projectSnapshotKind(
+  deps: ProjectDeps,
+  isAwaited: IsAwaited,
+): OperationKind<SnapshotParameters> {
+  const step = (
+    name: string,
+    run: (ctx: Ctx, manifest: Manifest, operation: Running) => Promise<void>,
+  ): OperationStep<SnapshotParameters> => ({
+    name,
+    async run(ctx, operation) {
+      const { project, snapshot } = operation.parameters;
+      await run(ctx, await deps.files.get(project, snapshot), operation);
+    },
+  });
+  const saving = step('saving the snapshot', (ctx, draft, operation) => save(ctx, deps, draft, operation));
+  return {
+    name: PROJECT_SNAPSHOT,
+    parameters: parametersShape,
+    steps: [
+      step('keeping the images', async (ctx, draft, operation) => {
+        await keepImages(ctx, deps, draft);
+        await stopContainers(ctx, deps.engine, stoppedBy(operation, draft));
+      }),
+      step('taking the snapshot of the volumes', (ctx, draft, operation) => {
+        const volumes = draft.volumes.filter(({ id }) => id !== null);
+        return snapshotVolumes(ctx, deps, operation, {
+          draft,
+          volumes,
+          maxHoldMs: operation.parameters.maxHoldMs,
+        });
+      }),
+      { ...saving, isPointOfNoReturn: true },
+      step(HANDOVER, (ctx, manifest, operation) =>
+        handOver(ctx, deps, stoppedBy(operation, manifest), () => isAwaited(operation.id)),
+      ),
+    ],
+    undo: (ctx, operation) => undo(ctx, deps, operation),
+  };
+}
+
+function stoppedBy({ parameters }: Running, { containers }: Manifest): SavedContainer[] {
+  return containers.filter(({ id }) => parameters.stop.includes(id));
+}
+
+async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Running): Promise<void> {
+  const { project, keep } = operation.parameters;
+  // Not before the volumes have their snapshots: after a failure, the next run would find nothing changed, and take none.
+  if (draft.next) await recordDeployment(ctx, deps, project, draft.next);
+  await completeSnapshot(deps, draft);
+  if (keep === null) return;
+  const notes = await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) => [
+    `cannot remove an older snapshot: ${AppError.from(reason).message}`,
+  ]);
+  if (notes.length > 0) await operation.remark(ctx, notes.join('; '));
+}
+
+/** Compose can fail, and Ctrl-C kills it together with its provider. Only the plugin can then start the containers again. */
+async function handOver(
+  ctx: Ctx,
+  { engine }: ProjectDeps,
+  stopped: readonly SavedContainer[],
+  isAwaited: () => boolean,
+): Promise<void> {
+  const end = performance.now() + HANDOVER_MS;
+  while ((await stillStopped(ctx, engine, stopped)).length > 0 && performance.now() < end && !isAwaited())
+    await sleep(HANDOVER_POLL_MS, ctx.signal);
+  await startAgain(ctx, engine, stopped);
+}
+
+async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
+  const { project, snapshot } = operation.parameters;
+  const draft = await deps.files.find(project, snapshot);
+  try {
+    // First, because cleaning up waits for other hosts.
+    if (draft) await startAgain(ctx, deps.engine, stoppedBy(operation, draft));
+  } finally {
+    await endVolumeOperations(ctx, deps, project);
+    await settleUnfinished(ctx, deps, project);
+  }
+}

@@ -1,0 +1,151 @@
+/** Finds out whether all that a project snapshot needs still exists. It changes nothing, and reads the records from the cache. */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import { AppError } from '../../errors.js';
+import { unlessAborted } from '../../lib/sleep.js';
+import type { DeletedVolume } from '../../volumes/records/trash-records.js';
+import { restorableVolumes } from '../../volumes/trash/deleted-volumes.js';
+import type { ProjectDeps } from './deps.js';
+import { imagesOf, type Manifest, type SavedImage, type SavedVolume } from './manifest.js';
+import type { Usability } from './project-requests.js';
+import { isOwnNetwork } from './replacement.js';
+import { nameOutOfTrash } from './volume-names.js';
+import { isPartOf, knownVolume } from './volume-operations.js';
+
+/** What has become of one volume of a snapshot. */
+type VolumeState =
+  /** `reference` names its snapshot for `snapshot rollback`. */
+  | { readonly is: 'ready'; readonly reference: string }
+  | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'detail'; readonly text: string };
+
+/** Checks the snapshots of one request. It asks about each image and volume once. */
+export class UsabilityCheck {
+  readonly #ctx: Ctx;
+  readonly #limited: Ctx;
+  readonly #deps: ProjectDeps;
+  readonly #images = new Map<string, Promise<boolean>>();
+  readonly #snapshots = new Map<string, Promise<Snapshot[]>>();
+
+  /** @param timeoutMs a volume whose snapshots are not listed within this time counts as unknown */
+  constructor(ctx: Ctx, deps: ProjectDeps, timeoutMs?: number) {
+    this.#ctx = ctx;
+    this.#limited = timeoutMs === undefined ? ctx : withDeadline(ctx, timeoutMs);
+    this.#deps = deps;
+  }
+
+  /** Rejects only if the engine does not answer. */
+  async of(manifest: Manifest): Promise<Usability> {
+    const own = manifest.volumes.filter(({ id }) => id !== null);
+    const [volumes, missing] = await Promise.all([
+      Promise.all(own.map((volume) => this.#stateOf(manifest, volume))),
+      this.#missingInEngine(manifest),
+    ]);
+    const textsOf = (is: VolumeState['is']) =>
+      volumes.flatMap((state) => (state.is === is && 'text' in state ? state.text : []));
+    const obstacles = [...textsOf('obstacle'), ...missing];
+    const unknown = textsOf('unknown');
+    // They say where the data is, which matters only if no rollback is possible.
+    const details = obstacles.length > 0 ? textsOf('detail') : [];
+    return {
+      usable: obstacles.length > 0 ? 'no' : unknown.length > 0 ? 'unknown' : 'yes',
+      obstacles,
+      warnings: [...textsOf('warning'), ...details, ...unknown],
+      intactParts: volumes.flatMap((state) => (state.is === 'ready' ? state.reference : [])),
+    };
+  }
+
+  /**
+   * Lists the snapshots of a volume.
+   * @throws `unavailable` if its host is
+   */
+  snapshotsOf(volume: string): Promise<Snapshot[]> {
+    const answer = this.#snapshots.get(volume) ?? this.#deps.snapshots.list(this.#limited, volume);
+    this.#snapshots.set(volume, answer);
+    return answer;
+  }
+
+  async #missingInEngine(manifest: Manifest): Promise<string[]> {
+    const missing = new Set<string>();
+    for (const image of neededImages(manifest))
+      if (!(await this.#hasImage(image.id))) missing.add(describeRemovedImage(image));
+    for (const { name } of manifest.networks.filter((one) => !isOwnNetwork(manifest.project, one)))
+      if ((await this.#deps.engine.inspect(this.#ctx, 'networks', name)) === null)
+        missing.add(`the external network ${name} no longer exists: create it again`);
+    return [...missing];
+  }
+
+  async #stateOf(manifest: Manifest, volume: SavedVolume): Promise<VolumeState> {
+    const record = knownVolume(this.#deps, volume);
+    if (record === null) return stateOfRemoved(this.#deps, manifest, volume);
+    if (volume.lacksSnapshot)
+      return {
+        is: 'detail',
+        text: `it has no snapshot of its volume ${volume.name}, whose data is in volume ${record.name}`,
+      };
+    const reference = `${record.name}@${manifest.name}`;
+    try {
+      const all = await unlessAborted(this.snapshotsOf(record.name), this.#limited.signal);
+      if (all.some((snapshot) => isPartOf(manifest, snapshot)))
+        return record.name === volume.name
+          ? { is: 'ready', reference }
+          : {
+              is: 'detail',
+              text: `its volume ${volume.name} is now called ${record.name}, so that data is in ${reference}`,
+            };
+      const isUsedUp = all.some(({ exchangedWith }) => exchangedWith?.name === manifest.name);
+      const cause = isUsedUp
+        ? 'is used up: a rollback without room for a copy has made it the live data'
+        : 'was removed';
+      return { is: 'obstacle', text: `the snapshot ${reference} ${cause}` };
+    } catch (reason) {
+      return { is: 'unknown', text: `cannot check ${reference}: ${AppError.from(reason).message}` };
+    }
+  }
+
+  #hasImage(id: string): Promise<boolean> {
+    const answer = this.#images.get(id) ?? this.#deps.engine.inspect(this.#ctx, 'images', id).then(Boolean);
+    this.#images.set(id, answer);
+    return answer;
+  }
+}
+
+/** Returns a saved volume if it can be restored from the trash. */
+export function findInTrash(deps: ProjectDeps, { id }: SavedVolume): DeletedVolume | undefined {
+  return restorableVolumes(deps).find(({ volume }) => volume.id === id);
+}
+
+function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): VolumeState {
+  const { records } = deps;
+  const { id, isMounted, name } = volume;
+  const deleted = findInTrash(deps, volume);
+  if (deleted) {
+    const restore = `docker openebs volume restore ${deleted.volume.id} ${nameOutOfTrash(deps, manifest, volume)}`;
+    const text =
+      `its volume ${name} is in the trash, and its data is lost when that expires, at ${deleted.deletion.expiresAt} or earlier: ` +
+      `to keep it, run "${restore}"`;
+    return { is: 'warning', text };
+  }
+  if (!records.complete || records.volumes().some((one) => one.id === id))
+    return { is: 'unknown', text: `cannot check volume ${name} yet: try again in a moment` };
+  const namesake = records.readableVolume(name) ? ` (the present volume ${name} is another one)` : '';
+  const text = `its volume ${name} was removed, and is no longer in the trash${namesake}`;
+  // Such as the volume of a service that the project had dropped before the snapshot.
+  const isSpare = !isMounted && manifest.containers.length > 0;
+  return isSpare ? { is: 'warning', text: `${text}: a rollback skips it` } : { is: 'obstacle', text };
+}
+
+/** Without containers, the next `compose up` would run the newer image on the older data. */
+function neededImages(manifest: Manifest): SavedImage[] {
+  const { containers, deployment } = manifest;
+  if (containers.length > 0) return containers.map(({ image }) => image);
+  const services = (deployment.services ?? []).filter(({ isDefault }) => isDefault);
+  return imagesOf(manifest).filter(({ reference }) => services.some(({ image }) => image === reference));
+}
+
+function describeRemovedImage({ digest, id, reference }: SavedImage): string {
+  const remedy =
+    digest === undefined
+      ? 'no registry is known to have it, so load that version again'
+      : `get it back with "docker pull ${digest}"`;
+  return `its image ${reference} with the ID ${id.replace('sha256:', '').slice(0, 12)} was removed: ${remedy}`;
+}

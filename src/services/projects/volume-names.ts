@@ -1,0 +1,71 @@
+/**
+ * Gives the volumes of a snapshot their names back. A project snapshot knows its volumes by their IDs, and after `compose down -v`
+ * and `up`, new volumes have their names. A rollback sets those aside under other names, so they never pass through the trash.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { ProjectDeps } from './deps.js';
+import type { Manifest, SavedVolume } from './manifest.js';
+import type { SetAsideVolume } from './project-requests.js';
+import type { Rollback } from './replacement.js';
+import { findVolume } from './volume-operations.js';
+
+/** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */
+const MAX_STEM = 190;
+
+/** Returns the name for a volume whose own name another one needs. */
+function nameBeside(volume: string, snapshot: string): string {
+  return `${volume.slice(0, MAX_STEM)}-${snapshot}`;
+}
+
+/** Returns a free name for a volume of the snapshot that leaves the trash: its own one if possible. */
+export function nameOutOfTrash(
+  { records }: ProjectDeps,
+  target: Manifest,
+  { id, name }: SavedVolume,
+): string {
+  const isFree = (wanted: string) => records.volumes().every((one) => one.name !== wanted);
+  return [name, nameBeside(name, target.name)].find(isFree) ?? nameBeside(name, id ?? '');
+}
+
+/** Returns the volumes of the snapshot that the rollback brings back, by their names in that snapshot. */
+export function rolledBackVolumes({ target, kept }: Rollback): SavedVolume[] {
+  const present = [...kept.volumes, ...(kept.incoming ?? []), ...(kept.finished ?? [])];
+  return target.volumes.filter(({ id }) => id !== null && present.some((one) => one.id === id));
+}
+
+/** Returns the newer volumes that must give up their names. */
+export function setAsideVolumes(rollback: Rollback): SetAsideVolume[] {
+  const { kept } = rollback;
+  const wanted = rolledBackVolumes(rollback);
+  const isInTheWay = ({ id, name }: SavedVolume) =>
+    wanted.some((one) => one.name === name) && !wanted.some((one) => one.id === id);
+  return kept.volumes.filter(isInTheWay).map(({ name }) => ({ name, newName: nameBeside(name, kept.name) }));
+}
+
+/** Renames the volumes. Their containers must have stopped. It observes what is left to do, so it can be repeated. */
+export async function restoreVolumeNames(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+  const { kept } = rollback;
+  const isInPlace = ({ id, name }: SavedVolume) =>
+    kept.volumes.some((one) => one.id === id && one.name === name);
+  for (const volume of rolledBackVolumes(rollback).filter((one) => !isInPlace(one))) {
+    await restoreName(ctx, deps, volume, nameBeside(volume.name, kept.name));
+    await deps.engine.create(ctx, 'volumes', volume.name, volume.spec);
+  }
+}
+
+async function restoreName(ctx: Ctx, deps: ProjectDeps, volume: SavedVolume, aside: string): Promise<void> {
+  const { name } = volume;
+  const own = await findVolume(ctx, deps, volume);
+  if (own === null)
+    throw new AppError('conflict', `somebody has removed the former volume ${name} during the rollback`);
+  if (own.name === name) return;
+  const holder = deps.records.volume(name);
+  if (holder !== null) await deps.renameVolume(ctx, holder, aside);
+  await failPoint('after project has set a volume aside');
+  // The engine forgets the labels of a volume when it does not find it. With those of the newer one, Compose would offer to delete the data.
+  await deps.engine.inspect(ctx, 'volumes', name);
+  await deps.renameVolume(ctx, own, name);
+  await failPoint('after project has renamed a volume');
+}

@@ -1,0 +1,255 @@
+/**
+ * The operation that gives a clone its data. It runs on the host that stores the origin; volumes/requests/cloning.ts begins it.
+ *
+ * INVARIANTS
+ * - It reserves no volume. If the origin goes, the clone gets all of its data or none. If the clone goes, the copy ends.
+ * - It never replaces data of the clone: after a restore of older records, containers may have written to it.
+ * - A clone whose copy has failed stays, and says why. Without it, Docker would give its containers a new, empty volume.
+ */
+import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
+import type { Ctx } from '../../context.js';
+import { prepareClone } from '../../dataplane/file-systems/cloned.js';
+import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import type { ReplicaKey } from '../../dataplane/pools/store.js';
+import { VOLUME_ID } from '../../dataplane/volume-id.js';
+import type { OwnEvents } from '../../docker/own-events.js';
+import { AppError, hasCode } from '../../errors.js';
+import { formatDuration } from '../../lib/duration.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { Operations } from '../../operations/operations.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeWork } from '../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { mustFileSystemGrow, withGrownReplica, withReplacedData } from '../../volumes/records/growth.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import { activeReplica, replicaOf } from '../../volumes/records/volume.js';
+import { CLONE_OPERATION, originOf } from '../../volumes/requests/cloning.js';
+import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
+import { checkScheduleOfNewVolume } from './schedule-limits.js';
+import { missingSnapshotError, type SnapshotService } from './snapshot-service.js';
+import type { Summaries } from './summaries.js';
+
+/** What the copy of a clone works with. */
+export interface CloneDeps extends Pick<
+  VolumeDeps,
+  'node' | 'records' | 'store' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
+> {
+  readonly work: Pick<VolumeWork, 'convergeInTurn'>;
+  readonly operations: Pick<Operations, 'get' | 'awaitEnd' | 'cancel'>;
+  readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
+  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}
+
+type Clone = RunningOperation<VolumeKey>;
+
+/** Set for a clone of a volume as it is now. */
+const checkpointShape = z.object({
+  /** Where its temporary snapshot is. The record of the clone may be gone when that has to be deleted. */
+  origin: z.object({ pool: z.string().regex(poolPattern), volumeId: z.string().regex(VOLUME_ID) }).optional(),
+  /** The ID of the operation that takes it. */
+  snapshotOperation: z.string().optional(),
+  /** Set before the first data is written. */
+  pool: z.string().regex(poolPattern).optional(),
+});
+
+type Checkpoint = z.infer<typeof checkpointShape>;
+
+/** `docker volume create` cannot ask the user, as `snapshot create` does. */
+const MAX_HOLD_MS = 5000;
+const WATCH_MS = 250;
+
+/** Returns the kind of operation that copies the data of a clone. */
+export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey> {
+  const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, deps, clone, work);
+  return {
+    name: CLONE_OPERATION,
+    isForAnyHost: true,
+    parameters: z.object({ name: z.string(), id: z.string().regex(VOLUME_ID) }),
+    steps: [
+      { name: 'taking a snapshot', run: step(takeSnapshot) },
+      { name: 'copying the data', run: step(copy) },
+      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, clone) => finish(ctx, deps, clone) },
+    ],
+    undo: (ctx, clone) => undo(ctx, deps, clone),
+  };
+}
+
+/** The record of a clone that has no data yet, and the place of its origin. */
+interface PendingClone {
+  readonly volume: VolumeRecord;
+  readonly origin: ReplicaKey;
+}
+
+type CloneStep = (ctx: Ctx, deps: CloneDeps, clone: Clone, pending: PendingClone) => Promise<void>;
+
+/** Runs a step unless the clone has data already, and ends it when somebody removes the clone. */
+async function whileWanted(ctx: Ctx, deps: CloneDeps, clone: Clone, work: CloneStep): Promise<void> {
+  const { records, store } = deps;
+  const { name, id } = clone.parameters;
+  const isWanted = (volume: VolumeRecord | null) => volume?.id === id && volume.status !== 'removing';
+  const removedError = () => new AppError('conflict', `volume ${name} was removed meanwhile`);
+  const volume = await records.fetch(ctx, name);
+  if (volume === null || !isWanted(volume)) throw removedError();
+  if (volume.cloning === undefined || (await store.sizeOf(replicaOf(volume))) !== null) return;
+  const origin = { pool: activeReplica(volume).pool, volumeId: volume.cloning.originId };
+  const removal = new AbortController();
+  const timer = setInterval(() => {
+    if (!isWanted(records.readableVolume(name))) removal.abort();
+  }, WATCH_MS);
+  try {
+    await work({ ...ctx, signal: AbortSignal.any([ctx.signal, removal.signal]) }, deps, clone, {
+      volume,
+      origin,
+    });
+  } catch (reason) {
+    throw removal.signal.aborted ? removedError() : reason;
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+function checkpointOf(clone: Clone): Checkpoint {
+  return checkpointShape.parse(clone.checkpoint() ?? {});
+}
+
+function temporaryName({ parameters }: Clone): string {
+  return `clone-${parameters.id}`;
+}
+
+const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => {
+  const { operations, records, snapshots, store } = deps;
+  const { volume: originName, snapshot } = originOf(volume.from);
+  rejectIfTooManyVolumes(deps, volume);
+  const name = temporaryName(clone);
+  const isTaken = async () => (await store.snapshots.list(origin)).some((one) => one.name === name);
+  if (snapshot !== undefined || (await isTaken())) return;
+  if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
+  await rejectLongHold(ctx, deps, originName);
+  await clone.saveCheckpoint(ctx, { origin });
+  const request = {
+    volumes: [originName],
+    subject: originName,
+    name,
+    kind: 'clone',
+    maxHoldMs: MAX_HOLD_MS,
+  } as const;
+  const { id } = await snapshots.begin(ctx, request);
+  await clone.saveCheckpoint(ctx, { origin, snapshotOperation: id });
+  const { error } = await operations.awaitEnd(ctx, id);
+  // The operation of an earlier attempt may have been faster.
+  if (!(await isTaken()))
+    throw new AppError('conflict', error || `the snapshot of ${originName} was canceled`);
+};
+
+async function rejectLongHold(ctx: Ctx, { snapshots }: CloneDeps, origin: string): Promise<void> {
+  const { holdMs } = await snapshots.estimate(ctx, [origin]);
+  if (holdMs <= MAX_HOLD_MS) return;
+  throw new AppError(
+    'conflict',
+    `the containers of volume ${origin} could not write for about ${formatDuration(Math.ceil(holdMs / 1000) * 1000)}. Stop them, or run ` +
+      `"docker openebs snapshot create ${origin} NAME" and use from=${origin}@NAME`,
+  );
+}
+
+function originGoneError({ from }: VolumeRecord): AppError {
+  return new AppError('not_found', `volume ${originOf(from).volume} was removed meanwhile`);
+}
+
+const copy: CloneStep = async (ctx, deps, clone, pending) => {
+  const { grower, records, snapshotSpace, store, targets } = deps;
+  const source = await findSource(deps, clone, pending);
+  await checkScheduleOfNewVolume(store.snapshots, pending.volume, source.allocatedBytes);
+  const adapt = (now: VolumeRecord) =>
+    // The origin may have grown since the create.
+    withReplacedData(withGrownReplica(now, source.sizeBytes, 1), source.fileSystemBytes ?? source.sizeBytes);
+  await records.change(ctx, pending.volume, adapt);
+  const volume = adapt(pending.volume);
+  const replica = replicaOf(volume);
+  await clone.saveCheckpoint(ctx, { ...checkpointOf(clone), pool: replica.pool });
+  await targets.startKeeper(ctx);
+  const growsToBytes = mustFileSystemGrow(volume) ? replica.sizeBytes : null;
+  const cloned = { fs: volume.fs, growsToBytes, growsMounted: await grower.canGrow(volume.fs) };
+  using room = await snapshotSpace.reserve(ctx, { action: 'clone', volume, source });
+  await store.snapshots.clone(ctx, replica, {
+    origin: pending.origin,
+    name: source.name,
+    progress(doneBytes, totalBytes) {
+      room.progress(doneBytes, totalBytes);
+      clone.reportProgress(doneBytes, totalBytes);
+    },
+    prepare: volume.formatted ? (file) => prepareClone(file, cloned) : undefined,
+  });
+};
+
+async function findSource(
+  { records, store }: CloneDeps,
+  clone: Clone,
+  { volume, origin }: PendingClone,
+): Promise<Snapshot> {
+  const { volume: originName, snapshot: name = temporaryName(clone) } = originOf(volume.from);
+  const source = (await store.snapshots.list(origin)).find((one) => one.name === name);
+  if (source !== undefined) return source;
+  const isGone = records.volume(originName)?.id !== origin.volumeId;
+  throw isGone ? originGoneError(volume) : missingSnapshotError({ volume: originName, name });
+}
+
+/** Convergence does the rest, as for any new volume, and retries it if it fails now. */
+async function finish(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+  const { events, records, work } = deps;
+  const { name, id } = clone.parameters;
+  await deleteTemporarySnapshot(ctx, deps, clone);
+  const volume = await records.fetch(ctx, name);
+  if (volume?.id !== id || volume.status === 'removing')
+    throw new AppError('conflict', `volume ${name} was removed meanwhile`);
+  await records.change(ctx, volume, (now) => ({ ...now, cloning: undefined, failure: undefined }));
+  events.note({ type: 'snapshot', action: 'clone', actorId: volume.from, attributes: { clone: name } });
+  await work.convergeInTurn(ctx, name).catch((err: unknown) => {
+    ctx.log.info({ volume: name, err }, 'cannot finish the clone yet: retrying');
+  });
+}
+
+async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+  const { operations, records } = deps;
+  const { name, id } = clone.parameters;
+  try {
+    await deleteTemporarySnapshot(ctx, deps, clone);
+  } finally {
+    const volume = await records.fetch(ctx, name);
+    if (volume?.id !== id || volume.status === 'removing') await deleteLateData(ctx, deps, clone);
+    else {
+      const { ending, error } = await operations.get(ctx, clone.id);
+      const failure = `cannot copy ${volume.from}: ${ending === 'canceled' ? 'the copy was canceled' : error}`;
+      await records.change(ctx, volume, (now) => (now.cloning ? { ...now, failure } : now));
+    }
+  }
+}
+
+/** The copy may have ended just after the removal of the clone has looked for its data. */
+async function deleteLateData(ctx: Ctx, { records, store }: CloneDeps, clone: Clone): Promise<void> {
+  const { name, id } = clone.parameters;
+  const { pool } = checkpointOf(clone);
+  // A clone that has been ready is none of this operation's business: it may be in the trash, or back under another name.
+  const removing = records.volume(name);
+  const isOver = removing?.id === id ? removing.cloning !== undefined : await records.isGone(ctx, id);
+  if (pool !== undefined && isOver && (await records.trash.fetch(ctx, id)) === null)
+    await store.delete({ pool, volumeId: id });
+}
+
+async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+  const { operations, records, snapshotSpace, store, summaries } = deps;
+  const { origin, snapshotOperation } = checkpointOf(clone);
+  if (origin === undefined) return;
+  if (snapshotOperation !== undefined) {
+    const unlessOver = (reason: unknown) => {
+      if (!hasCode(reason, 'not_found', 'conflict')) throw reason;
+    };
+    await operations.cancel(ctx, snapshotOperation).catch(unlessOver);
+    await operations.awaitEnd(ctx, snapshotOperation).catch(unlessOver);
+  }
+  await store.snapshots.delete(ctx, origin, temporaryName(clone));
+  snapshotSpace.released(origin.pool);
+  const volume = records.volumes().find(({ id }) => id === origin.volumeId);
+  if (volume !== undefined) await summaries.refresh(ctx, volume);
+}

@@ -1,0 +1,28 @@
+/** What the files for taking snapshots work with. */
+import type { OwnEvents } from '../../docker/own-events.js';
+import type { LinkCalls } from '../../cluster/link/link.js';
+import type { Operations } from '../../operations/operations.js';
+import type { VolumeWork } from '../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import type { SpaceReports } from '../../volumes/space/space-reports.js';
+
+type OfVolumes =
+  | 'node'
+  | 'records'
+  | 'liveness'
+  | 'store'
+  | 'targets'
+  | 'fileSystems'
+  | 'paths'
+  | 'pauses'
+  | 'stopping'
+  | 'snapshotSpace';
+
+/** The parts of this host. */
+export interface SnapshotDeps extends Pick<VolumeDeps, OfVolumes> {
+  readonly link: Pick<LinkCalls, 'request'>;
+  readonly spaces: Pick<SpaceReports, 'of'>;
+  readonly work: Pick<VolumeWork, 'locks'>;
+  readonly operations: Pick<Operations, 'begin'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}

@@ -1,0 +1,212 @@
+/** Makes a kind of operation that fills one volume, new or existing. It runs on the host that stores the volume. */
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { DockerVolumes } from '../../../docker/docker-volumes.js';
+import { AppError } from '../../../errors.js';
+import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import type { Operations } from '../../../operations/operations.js';
+import type { VolumeUsers } from '../../../operations/volume-users.js';
+import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
+import type { VolumeDeps } from '../../../volumes/deps.js';
+import { storingNode } from '../../../volumes/records/volume.js';
+import type { Filling, Fillings } from './fillings.js';
+
+/** What such a kind works with. */
+export interface FillingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
+  readonly fillings: Fillings;
+  readonly users: VolumeUsers;
+  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly dockerVolumes: Pick<DockerVolumes, 'register'>;
+}
+
+const texts = z.record(z.string(), z.string());
+
+const targetShape = z.union([
+  z.object({
+    isNew: z.literal(true),
+    /** As the texts of `-o`. `node` and the like choose the host. */
+    options: texts,
+    /** What `docker volume inspect` shows on that host. Compose compares both with its files. */
+    docker: z.object({ labels: texts, options: texts }).optional(),
+  }),
+  z.object({
+    isNew: z.literal(false),
+    /** Stops the containers that use the volume, and starts them again afterwards, also after a failure. */
+    restart: z.boolean(),
+  }),
+]);
+
+/** Asks for the operation, and is also its parameters. */
+export interface FillingRequest<Source> {
+  readonly volume: string;
+  readonly target: z.infer<typeof targetShape>;
+  /** Says where the files come from. It must not contain secrets, nor a path of the host: any host can ask for it. */
+  readonly source: Source;
+}
+
+/** What a step of such a kind can use. The checkpoint belongs to the kind. */
+export type RunningFilling<Source> = RunningOperation<FillingRequest<Source>>;
+
+/** What distinguishes one such kind from another. */
+export interface FillingDefinition<Source> {
+  /** A noun that users read, such as `restore`. */
+  readonly name: string;
+  readonly source: z.ZodType<Source>;
+  /** The name of the step that calls `fill`, such as `restoring the files`. */
+  readonly step: string;
+  /** Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of them. */
+  fill(ctx: Ctx, operation: RunningFilling<Source>, directory: string): Promise<void>;
+  /** Finds a reason for a failure before the containers of an existing volume stop. */
+  check?(ctx: Ctx, operation: RunningFilling<Source>): Promise<void>;
+  /** Changes the record of a new volume before that is written. */
+  adapt?(volume: VolumeRecord, source: Source): VolumeRecord;
+  /** Runs when the files are complete, and can be repeated. */
+  finish?(ctx: Ctx, operation: RunningFilling<Source>): Promise<void>;
+}
+
+/** A kind of operation that fills a volume. */
+export interface FillingKind<Source> extends OperationKind<FillingRequest<Source>> {
+  /**
+   * Begins the operation, from any host. It finds most reasons for a failure first. If the same request is running, it returns that.
+   * @throws what `Fillings.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume and may not be restarted
+   */
+  begin(ctx: Ctx, request: FillingRequest<Source>): Promise<OperationRecord>;
+}
+
+/** The checkpoint of such an operation, and so also its result. */
+export const fillingCheckpointShape = z.object({
+  /** The hosts that may have stopped containers. */
+  nodes: z.array(z.string()).default([]),
+  /** The snapshot with the former data of an existing volume. */
+  snapshot: z.string().optional(),
+});
+
+/** Returns the kind of operation. */
+export function fillingKind<Source>(
+  deps: FillingKindDeps,
+  definition: FillingDefinition<Source>,
+): FillingKind<Source> {
+  const steps = new FillingSteps(deps, definition);
+  const kind: FillingKind<Source> = {
+    name: definition.name,
+    isForAnyHost: true,
+    parameters: z.object({ volume: z.string(), target: targetShape, source: definition.source }),
+    waitsItsTurn: true,
+    steps: [
+      { name: 'getting the volume', run: (ctx, operation) => steps.take(ctx, operation) },
+      { name: 'preparing the volume', run: (ctx, operation) => steps.prepare(ctx, operation) },
+      { name: definition.step, run: (ctx, operation) => steps.fill(ctx, operation) },
+      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, operation) => steps.finish(ctx, operation) },
+    ],
+    undo: (ctx, operation) => steps.undo(ctx, operation),
+    async begin(ctx, request) {
+      const { volume, target } = request;
+      const running = (await deps.operations.list(ctx)).find((one) => isRepeatedBy(one, kind.name, request));
+      if (running !== undefined) return running;
+      const node = await chooseHost(ctx, deps, request);
+      const volumes = target.isNew ? [] : [volume];
+      return deps.operations.begin(ctx, kind, { subject: volume, volumes, node, parameters: request });
+    },
+  };
+  return kind;
+}
+
+function isRepeatedBy(operation: OperationRecord, kind: string, request: FillingRequest<unknown>): boolean {
+  const isAdvancing = operation.state === 'running' && (operation.ending ?? 'succeeded') === 'succeeded';
+  // The record has no fields that are undefined.
+  const stored: unknown = JSON.parse(JSON.stringify(request));
+  return isAdvancing && operation.kind === kind && isDeepStrictEqual(operation.parameters, stored);
+}
+
+async function chooseHost(
+  ctx: Ctx,
+  deps: FillingKindDeps,
+  request: FillingRequest<unknown>,
+): Promise<string> {
+  const { volume: name, target } = request;
+  if (target.isNew) return deps.fillings.chooseHost(ctx, name, target.options);
+  const volume = await deps.records.fetch(ctx, name);
+  if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
+  await deps.users.check(ctx, [volume], target.restart);
+  return storingNode(volume) ?? deps.node;
+}
+
+class FillingSteps<Source> {
+  readonly #deps: FillingKindDeps;
+  readonly #definition: FillingDefinition<Source>;
+
+  constructor(deps: FillingKindDeps, definition: FillingDefinition<Source>) {
+    this.#deps = deps;
+    this.#definition = definition;
+  }
+
+  async take(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+    const { fillings, users } = this.#deps;
+    const { target, source } = operation.parameters;
+    if (target.isNew) {
+      const adapt = (volume: VolumeRecord) => this.#definition.adapt?.(volume, source) ?? volume;
+      return fillings.create(ctx, this.#fillingOf(operation), { options: target.options, adapt });
+    }
+    await this.#requireStoredHere(ctx, operation);
+    await this.#definition.check?.(ctx, operation);
+    await users.takeVolumes(ctx, operation, {
+      restart: target.restart,
+      async beforeStop(node) {
+        const { nodes } = checkpointOf(operation);
+        if (!nodes.includes(node)) await operation.saveCheckpoint(ctx, { nodes: [...nodes, node] });
+      },
+    });
+  }
+
+  async prepare(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+    const { dockerVolumes, fillings } = this.#deps;
+    const { volume, target } = operation.parameters;
+    if (target.isNew) {
+      if (target.docker !== undefined) await dockerVolumes.register(ctx, volume, target.docker);
+      return;
+    }
+    const snapshot = await fillings.reuse(ctx, this.#fillingOf(operation));
+    await operation.saveCheckpoint(ctx, { ...checkpointOf(operation), snapshot });
+  }
+
+  fill(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+    return this.#deps.fillings.write(ctx, this.#fillingOf(operation), (directory) =>
+      this.#definition.fill(ctx, operation, directory),
+    );
+  }
+
+  async finish(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+    const { nodes, snapshot } = checkpointOf(operation);
+    const kept = `the replaced data is kept as ${operation.parameters.volume}@${snapshot ?? ''}`;
+    await this.#deps.fillings.complete(ctx, this.#fillingOf(operation));
+    if (snapshot !== undefined) await operation.remark(ctx, kept);
+    await this.#definition.finish?.(ctx, operation);
+    const problems = await this.#deps.users.start(ctx, operation.id, nodes);
+    if (problems.length > 0)
+      throw new AppError('conflict', `the files are complete, and ${kept}. But ${problems.join('. Also, ')}`);
+  }
+
+  async undo(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+    const { fillings, users } = this.#deps;
+    await fillings.abandon(ctx, this.#fillingOf(operation));
+    const problems = await users.start(ctx, operation.id, checkpointOf(operation).nodes);
+    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
+  }
+
+  /** The volume may have moved while the operation waited for its turn. */
+  async #requireStoredHere(ctx: Ctx, { parameters }: RunningFilling<Source>): Promise<void> {
+    const { node, records } = this.#deps;
+    const volume = await records.fetchRecord(ctx, parameters.volume);
+    if (volume !== null && (storingNode(volume) ?? node) === node) return;
+    throw new AppError('conflict', `volume ${parameters.volume} has moved meanwhile: repeat the command`);
+  }
+
+  #fillingOf({ id, parameters }: RunningFilling<Source>): Filling {
+    return { operation: id, kind: this.#definition.name, volume: parameters.volume };
+  }
+}
+
+function checkpointOf(operation: RunningOperation<unknown>): z.infer<typeof fillingCheckpointShape> {
+  return fillingCheckpointShape.parse(operation.checkpoint() ?? {});
+}

@@ -1,0 +1,63 @@
+/**
+ * The contract for operations that write files into a volume, such as a restore or an import. filling-kind.ts makes a whole kind of
+ * operation of it; an operation with other steps calls it directly.
+ *
+ * GUARANTEES
+ * - From `create` or `reuse` until `complete`, no container can mount the volume, on any host, and whatever crashes.
+ * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which must stay the same.
+ */
+import type { Ctx } from '../../../context.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+
+/** Names the operation that fills a volume, and that volume. */
+export interface Filling {
+  /** The ID of the operation. */
+  readonly operation: string;
+  /** The name of its kind. */
+  readonly kind: string;
+  /** The name of the volume. */
+  readonly volume: string;
+}
+
+/** Describes a volume that does not exist yet. */
+export interface VolumeToCreate {
+  /** As the texts of `-o`. */
+  readonly options: Readonly<Record<string, string>>;
+  /** Changes its record before that is written. */
+  readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
+}
+
+/** Lets an operation have a volume for itself while its files are incomplete. */
+export interface Fillings {
+  /**
+   * Checks the name and the options of a new volume.
+   * @throws `invalid_argument`; `conflict` if the name is taken
+   */
+  check(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void>;
+  /**
+   * Checks the same, and returns the node on which the operation for that volume should run. Changes nothing.
+   * @throws also `unavailable` if no host can store it
+   */
+  chooseHost(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<string>;
+  /**
+   * Creates the volume on this host, and adds it to the volumes that the operation has reserved.
+   * @throws `conflict` if the name is taken
+   */
+  create(ctx: Ctx, filling: Filling, volume: VolumeToCreate): Promise<void>;
+  /**
+   * Takes a snapshot of a volume that this host stores, and that the operation holds exclusively.
+   * @returns the name of the snapshot that has the former data
+   * @throws `no_space`
+   */
+  reuse(ctx: Ctx, filling: Filling): Promise<string>;
+  /**
+   * Mounts the volume, calls `work`, waits until the disk has what that has written, and unmounts it. After a crash, `work` finds any part of what
+   * it has written before.
+   * @param work gets the path on the host of the directory that containers see, for the mount of a job
+   */
+  write<Result>(ctx: Ctx, filling: Filling, work: (directory: string) => Promise<Result>): Promise<Result>;
+  /** Lets containers use the volume. Call it at or after the point of no return. */
+  complete(ctx: Ctx, filling: Filling): Promise<void>;
+  /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. */
+  abandon(ctx: Ctx, filling: Filling): Promise<void>;
+}

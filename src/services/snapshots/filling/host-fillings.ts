@@ -1,0 +1,303 @@
+/**
+ * Implements `Fillings`.
+ *
+ * INVARIANTS
+ * - The field `filling` of the volume's record keeps containers away. Unlike a reservation, it outlasts the operation.
+ * - A note on this host exists from before that field is set until the files are complete. Restored records can bring the field and
+ *   the operation back when containers have long written to the volume. Without its note, an operation neither writes nor deletes.
+ */
+import { createHash } from 'node:crypto';
+import { mkdir, rm, stat } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { DATA_DIRECTORY } from '../../../dataplane/mounts/mountpoints.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { nameByTime } from '../../../lib/snapshot-names.js';
+import type { Operations } from '../../../operations/operations.js';
+import type { Reservation, VolumeRecord } from '../../../cluster/state/records.js';
+import type { VolumeWork } from '../../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../../volumes/deps.js';
+import {
+  chooseHost,
+  type NewVolume,
+  type OptionDeps,
+  type PlaceDeps,
+  readNewVolume,
+} from '../../../volumes/placement.js';
+import { fileSystemBytesOf } from '../../../volumes/records/growth.js';
+import { isHeldExclusively, parseVolumeName, replicaOf } from '../../../volumes/records/volume.js';
+import type { LocalVolumeService } from '../../../volumes/requests/local-service.js';
+import { takenNameError } from '../../../volumes/volume-errors.js';
+import type { RollbackReplicas } from '../rollback-replicas.js';
+import type { Summaries } from '../summaries.js';
+import type { Filling, Fillings, VolumeToCreate } from './fillings.js';
+
+/** What it takes to fill the volumes of this host. */
+export interface FillingDeps
+  extends
+    PlaceDeps,
+    OptionDeps,
+    Pick<VolumeDeps, 'fileSystems' | 'hostPathOf' | 'paths' | 'snapshotSpace' | 'store' | 'targets'> {
+  readonly service: Pick<LocalVolumeService, 'createFrom'>;
+  readonly work: Pick<VolumeWork, 'convergeInTurn'>;
+  readonly operations: Pick<Operations, 'change'>;
+  readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
+  readonly summaries: Pick<Summaries, 'refresh'>;
+}
+
+const ignoreProgress = () => undefined;
+
+/** Fills volumes for the operations of this host. */
+export class HostFillings implements Fillings {
+  readonly #deps: FillingDeps;
+
+  constructor(deps: FillingDeps) {
+    this.#deps = deps;
+  }
+
+  async check(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
+    this.#readOptions(ctx, name, options);
+    if ((await this.#deps.records.fetchRecord(ctx, name)) !== null) throw takenNameError(name);
+  }
+
+  async chooseHost(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<string> {
+    await this.check(ctx, name, options);
+    return chooseHost(ctx, this.#deps, this.#readOptions(ctx, name, options), new Map());
+  }
+
+  async create(ctx: Ctx, filling: Filling, { options, adapt }: VolumeToCreate): Promise<void> {
+    const { node, operations, service } = this.#deps;
+    const { operation, kind, volume: name } = filling;
+    const request = this.#readOptions(ctx, name, options);
+    if ((await this.#find(ctx, filling)) === null) await this.#addNote(filling);
+    await service.createFrom(ctx, { ...request, filling: { mark: { operation, kind, node }, adapt } });
+    await failPoint('after filling has created its volume');
+    const volume = await this.#require(ctx, filling);
+    // The runner frees only the volumes that the record of the operation lists.
+    await operations.change(ctx, operation, (now) => {
+      const others = now.volumes.filter((one) => one.name !== name);
+      return { ...now, volumes: [...others, { name, id: volume.id }] };
+    });
+    await this.#reserve(ctx, filling, volume, 'none');
+  }
+
+  async reuse(ctx: Ctx, filling: Filling): Promise<string> {
+    const { node, records } = this.#deps;
+    const { operation, kind, volume: name } = filling;
+    const volume = await records.fetch(ctx, name);
+    if (volume === null || !hasExclusively(filling, volume)) throw lostError(filling);
+    const earlier = volume.filling;
+    if (earlier?.operation === operation && earlier.snapshot !== undefined) return earlier.snapshot;
+    await this.#addNote(filling);
+    // An earlier operation may have left incomplete files. Then its snapshot has the data that counts.
+    const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, filling, volume));
+    await failPoint('after filling has taken its snapshot');
+    await records.change(ctx, volume, (now) => ({ ...now, filling: { operation, kind, node, snapshot } }));
+    return snapshot;
+  }
+
+  async write<Result>(
+    ctx: Ctx,
+    filling: Filling,
+    work: (directory: string) => Promise<Result>,
+  ): Promise<Result> {
+    const { fileSystems, hostPathOf, paths } = this.#deps;
+    const volume = await this.#require(ctx, filling);
+    if (!(await this.#hasNote(filling))) throw lostError(filling);
+    await this.#reserve(ctx, filling, volume, 'mounted');
+    await this.#deps.work.convergeInTurn(ctx, volume.name);
+    const mountpoint = paths.mountpoint(volume.id);
+    const onHost = hostPathOf(mountpoint);
+    if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
+    // The engine follows links in the path of each job, and another host can replace the file system between two jobs.
+    const data = await fileSystems.holdData(mountpoint);
+    const result = await work(path.join(onHost, DATA_DIRECTORY)).finally(() => data[Symbol.asyncDispose]());
+    await fileSystems.flush(ctx, mountpoint);
+    if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
+      const text = `the file system of volume ${volume.name} has failed during the ${filling.kind}: check whether its pool is full`;
+      throw new AppError('conflict', text);
+    }
+    // A later call then reads the files from the disk, and not from the page cache.
+    await this.#release(ctx, filling, volume);
+    return result;
+  }
+
+  async complete(ctx: Ctx, filling: Filling): Promise<void> {
+    const { records } = this.#deps;
+    const volume = await records.fetch(ctx, filling.volume);
+    await this.#removeNote(filling);
+    await failPoint('before filling opens its volume');
+    if (volume?.filling?.operation === filling.operation)
+      await records.change(ctx, volume, (now) => ({ ...now, filling: undefined }));
+    if (volume?.reservation?.operation === filling.operation) await this.#release(ctx, filling, volume);
+  }
+
+  async abandon(ctx: Ctx, filling: Filling): Promise<void> {
+    if (!(await this.#hasNote(filling))) return this.complete(ctx, filling);
+    const volume = await this.#find(ctx, filling);
+    const snapshot = volume?.filling?.snapshot;
+    if (volume !== null)
+      await (snapshot === undefined
+        ? this.#delete(ctx, filling, volume)
+        : this.#rollBack(ctx, filling, volume, snapshot));
+    await failPoint('after filling was undone');
+    await this.#deleteSnapshots(ctx, filling);
+    await this.#removeNote(filling);
+  }
+
+  #readOptions(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): NewVolume {
+    const request = readNewVolume(ctx, this.#deps, parseVolumeName(name), options);
+    if (request.spec.from === '') return request;
+    throw new AppError('invalid_argument', `volume ${name} gets other data: leave the option from out`);
+  }
+
+  async #takeSnapshot(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<string> {
+    const { snapshotSpace, store, summaries, targets } = this.#deps;
+    const replica = replicaOf(volume);
+    const operation = firstSnapshotOf(filling);
+    const snapshots = await store.snapshots.list(replica);
+    const taken = snapshots.find((one) => one.operation === operation);
+    if (taken !== undefined) return taken.name;
+    const now = new Date();
+    const name = nameByTime(now, new Set(snapshots.map((one) => one.name)), `before-${filling.kind}-`);
+    const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
+    await targets.startKeeper(ctx);
+    using room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume });
+    try {
+      await store.snapshots.capture(ctx, replica, name, room.progress);
+      await room.confirm(ctx);
+      const createdAt = now.toISOString();
+      await store.snapshots.commit(ctx, replica, {
+        name,
+        kind: 'rollback',
+        createdAt,
+        operation,
+        fileSystemBytes,
+      });
+    } finally {
+      await store.snapshots.discard(replica, name);
+    }
+    await summaries.refresh(ctx, volume);
+    return name;
+  }
+
+  /** It does not ask who has the volume, as a removal does: no container has ever mounted it. */
+  async #delete(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<void> {
+    const { node, records, work } = this.#deps;
+    try {
+      await records.unreserve(ctx, volume.name, filling.operation);
+      if (records.usedBy(volume) !== undefined) await work.convergeInTurn(ctx, volume.name);
+      await records.markRemoving(ctx, volume, { skipsTrash: true, node });
+      await work.convergeInTurn(ctx, volume.name);
+    } catch (reason) {
+      throw retriedIfInUse(reason);
+    }
+  }
+
+  /** The rollback also removes the field `filling`. */
+  async #rollBack(ctx: Ctx, filling: Filling, volume: VolumeRecord, snapshot: string): Promise<void> {
+    const { replicas } = this.#deps;
+    const { operation } = filling;
+    const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
+    try {
+      if (!isHeldExclusively(volume)) await this.#release(ctx, filling, volume);
+      await this.#reserve(ctx, filling, volume, 'exclusive');
+      await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
+        if (!hasCode(reason, 'no_space')) throw reason;
+        // The incomplete files may be what has filled the pool.
+        await replicas.wipe(ctx, rollback);
+        await replicas.prepare(ctx, rollback, ignoreProgress);
+      });
+      await replicas.replace(ctx, rollback, ignoreProgress);
+    } catch (reason) {
+      throw retriedIfInUse(reason);
+    }
+  }
+
+  /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
+  async #deleteSnapshots(ctx: Ctx, filling: Filling): Promise<void> {
+    const { records, snapshotSpace, store, summaries } = this.#deps;
+    const volume = records.volume(filling.volume);
+    if (volume?.reservation?.operation !== filling.operation) return;
+    const replica = replicaOf(volume);
+    for (const { name, operation } of await store.snapshots.list(replica))
+      if ([filling.operation, firstSnapshotOf(filling)].includes(operation))
+        await store.snapshots.delete(ctx, replica, name);
+    snapshotSpace.released(replica.pool);
+    await summaries.refresh(ctx, volume);
+    await this.#release(ctx, filling, volume);
+  }
+
+  async #release(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<void> {
+    await this.#reserve(ctx, filling, volume, 'none');
+    await this.#deps.work.convergeInTurn(ctx, volume.name).catch((err: unknown) => {
+      ctx.log.info({ volume: volume.name, err }, 'cannot unmount the filled volume yet: retrying');
+    });
+  }
+
+  #reserve(
+    ctx: Ctx,
+    { operation, kind }: Filling,
+    volume: VolumeRecord,
+    hold: Reservation['hold'],
+  ): Promise<void> {
+    const { node, records } = this.#deps;
+    return records.reserve(ctx, volume, { operation, kind, node, hold });
+  }
+
+  /** Returns the volume while this operation fills it. */
+  async #find(ctx: Ctx, { operation, volume: name }: Filling): Promise<VolumeRecord | null> {
+    const volume = await this.#deps.records.fetch(ctx, name);
+    return volume?.filling?.operation === operation ? volume : null;
+  }
+
+  async #require(ctx: Ctx, filling: Filling): Promise<VolumeRecord> {
+    const volume = await this.#find(ctx, filling);
+    if (volume === null) throw lostError(filling);
+    return volume;
+  }
+
+  /** The name of a volume can be too long for that of a file. */
+  #noteOf({ operation, volume }: Filling): string {
+    const { paths } = this.#deps;
+    const digest = createHash('sha256').update(volume).digest('hex').slice(0, 16);
+    return paths.view(path.join(paths.fillings, `${operation}-${digest}`));
+  }
+
+  async #addNote(filling: Filling): Promise<void> {
+    const directory = path.dirname(this.#noteOf(filling));
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await syncPath(path.dirname(directory));
+    await writeFileAtomic(this.#noteOf(filling), '');
+  }
+
+  async #hasNote(filling: Filling): Promise<boolean> {
+    return (await unlessMissing(stat(this.#noteOf(filling)))) !== null;
+  }
+
+  async #removeNote(filling: Filling): Promise<void> {
+    if (!(await this.#hasNote(filling))) return;
+    await rm(this.#noteOf(filling));
+    await syncPath(path.dirname(this.#noteOf(filling)));
+  }
+}
+
+/** Returns what the snapshot of the former data names as its operation. A rollback would take one with the plain ID for its own. */
+function firstSnapshotOf({ operation }: Filling): string {
+  return `${operation}-before`;
+}
+
+function hasExclusively({ operation }: Filling, volume: VolumeRecord): boolean {
+  return volume.reservation?.operation === operation && isHeldExclusively(volume);
+}
+
+function lostError({ kind, volume }: Filling): AppError {
+  return new AppError('conflict', `the ${kind} no longer has volume ${volume}: repeat the command`);
+}
+
+/** A job that has just ended may keep the device open for a moment. */
+function retriedIfInUse(cause: unknown): unknown {
+  return hasCode(cause, 'in_use') ? new AppError('unavailable', cause.message, { cause }) : cause;
+}

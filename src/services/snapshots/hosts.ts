@@ -1,0 +1,77 @@
+/** Finds the volumes of a snapshot, and the hosts that take part. */
+import type { Ctx } from '../../context.js';
+import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import { AppError } from '../../errors.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import { controllerOf, isShared } from '../../volumes/records/volume.js';
+import type { SnapshotDeps } from './deps.js';
+import { listRoute, PAGE_LENGTH } from './routes.js';
+
+type Hosts = Pick<SnapshotDeps, 'node' | 'records' | 'liveness'>;
+
+/**
+ * Returns the record of a volume: from memory if it is there, so that snapshots can be listed without etcd.
+ * @throws `not_found`, also if `id` is given and another volume has the name now
+ */
+export async function findVolume(
+  ctx: Ctx,
+  { records }: Pick<SnapshotDeps, 'records'>,
+  { name, id }: Pick<VolumeKey, 'name'> & Partial<VolumeKey>,
+): Promise<VolumeRecord> {
+  const matches = (volume: VolumeRecord | null) => (id === undefined || volume?.id === id ? volume : null);
+  const volume = matches(records.volume(name)) ?? matches(await records.fetch(ctx, name));
+  if (volume) return volume;
+  throw new AppError('not_found', `volume ${name} does not exist`);
+}
+
+/** Returns only the name and the ID, which is all that a call to another host needs. */
+export function keyOf({ name, id }: VolumeKey): VolumeKey {
+  return { name, id };
+}
+
+/**
+ * Returns the node whose store has the snapshots of the volume. For a shared pool, this host stands in for one that is down.
+ * @throws `unavailable` if its plugin is known not to run
+ */
+export function runningController(hosts: Hosts, volume: VolumeRecord): string {
+  const node = controllerOf(volume) ?? hosts.node;
+  if (!isDown(hosts, node)) return node;
+  if (isShared(volume)) return hosts.node;
+  const text = `the snapshots of volume ${volume.name} are unavailable, because the plugin on host ${hosts.records.nodeName(node)}, which has its data, does not run: bring it back`;
+  throw new AppError('unavailable', text);
+}
+
+/**
+ * Returns the node that has the volume attached; undefined if none has.
+ * @throws `conflict` if its plugin is known not to run: its containers may still write
+ */
+export function runningUser(hosts: Hosts, volume: VolumeRecord): string | undefined {
+  const node = hosts.records.usedBy(volume);
+  if (node === undefined || !isDown(hosts, node)) return node;
+  const text =
+    `cannot take a snapshot of volume ${volume.name}, because the plugin on host ${hosts.records.nodeName(node)}, which uses it, does ` +
+    'not run: bring it back. If that host is lost, start a container with the volume on another host first';
+  throw new AppError('conflict', text);
+}
+
+/** Asks the controller for all snapshots of a volume, the oldest first. */
+export async function listSnapshots(
+  ctx: Ctx,
+  deps: Hosts & Pick<SnapshotDeps, 'link'>,
+  volume: VolumeRecord,
+): Promise<Snapshot[]> {
+  const node = runningController(deps, volume);
+  const all: Snapshot[] = [];
+  for (;;) {
+    const after = all.at(-1)?.sequence ?? -1;
+    const page = await deps.link.request(ctx, node, listRoute, { volume: keyOf(volume), after });
+    all.push(...page);
+    if (page.length < PAGE_LENGTH) return all;
+  }
+}
+
+function isDown({ liveness, node: self }: Hosts, node: string): boolean {
+  return node !== self && (isUnavailable(liveness, node) || liveness.isStopped(node));
+}

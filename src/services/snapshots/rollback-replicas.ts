@@ -1,0 +1,321 @@
+/** The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records that. */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../context.js';
+import type { ExchangedSnapshot, Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
+import { LostDataError } from '../../dataplane/pools/store.js';
+import type { OwnEvents } from '../../docker/own-events.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeWork } from '../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { fileSystemBytesOf, withReplacedData } from '../../volumes/records/growth.js';
+import {
+  isHeldExclusively,
+  isReachableFrom,
+  isShared,
+  replicaOf,
+  withActiveReplica,
+} from '../../volumes/records/volume.js';
+import type { Room } from '../../volumes/space/snapshot-space.js';
+import { rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
+import { missingSnapshotError } from './snapshot-service.js';
+import type { Summaries } from './summaries.js';
+
+/** What the host with the data works with. */
+export interface RollbackReplicasDeps extends Pick<
+  VolumeDeps,
+  'node' | 'duplicate' | 'records' | 'store' | 'targets' | 'snapshotSpace'
+> {
+  readonly work: Pick<VolumeWork, 'locks' | 'converge'>;
+  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}
+
+/** What a rollback does with one volume. */
+export const replicaRollbackShape = z.object({
+  /** The ID of the operation, which has reserved the volume. */
+  operation: z.string(),
+  volume: z.string(),
+  snapshot: z.string().regex(SNAPSHOT_NAME),
+  keepAs: z.string().regex(SNAPSHOT_NAME),
+  project: z.string().optional(),
+});
+
+/** The input of each route below. */
+export type ReplicaRollback = z.infer<typeof replicaRollbackShape>;
+
+const resultShape = z.literal('exchanged').nullable();
+
+/** The answer of each route below. `exchanged`: the snapshot has become the data of the volume, and no longer exists. */
+export type ReplicaResult = z.infer<typeof resultShape>;
+
+function route(name: string, action: string): RequestRoute<ReplicaRollback, ReplicaResult> {
+  return { name, action, input: replicaRollbackShape, output: resultShape };
+}
+
+/** Each calls the method of `RollbackReplicas` that has its name. */
+export const rollbackRoutes = {
+  prepare: route('prepare-rollback', 'prepare the rollback on'),
+  replace: route('replace-by-snapshot', 'replace the data on'),
+  discard: route('discard-rollback', 'clean up on'),
+};
+
+/** Starting and stopping a target takes seconds. */
+const TARGET_MS = 60_000;
+/** An operation can end without a call to this host, for example if its own host is lost. */
+const ABANDONED_MS = 60_000;
+
+/**
+ * Checks that a volume with these snapshots can be rolled back, and returns the snapshot that it gets.
+ * @throws `not_found`; `conflict` if the name for the replaced data is taken
+ */
+export function chooseSnapshot(snapshots: readonly Snapshot[], rollback: ReplicaRollback): Snapshot {
+  const { volume, snapshot, keepAs } = rollback;
+  const source = snapshots.find(({ name }) => name === snapshot);
+  if (source === undefined) throw explainMissing(snapshots, rollback);
+  if (snapshots.every(({ name, operation }) => name !== keepAs || operation === rollback.operation))
+    return source;
+  throw new AppError('conflict', `volume ${volume} already has a snapshot ${keepAs}: repeat the command`);
+}
+
+function explainMissing(snapshots: readonly Snapshot[], { volume, snapshot }: ReplicaRollback): AppError {
+  const kept = snapshots.findLast(({ exchangedWith }) => exchangedWith?.name === snapshot);
+  if (kept === undefined) return missingSnapshotError({ volume, name: snapshot });
+  const text =
+    `snapshot ${volume}@${snapshot} no longer exists: the rollback of ${kept.createdAt} had no room for a copy, and made it the data of ` +
+    `the volume. "docker openebs snapshot ls ${volume}" lists the other snapshots`;
+  return new AppError('not_found', text);
+}
+
+function describeSource({ name, fileSystemBytes, sizeBytes }: Snapshot): ExchangedSnapshot {
+  return { name, fileSystemBytes: fileSystemBytes ?? sizeBytes };
+}
+
+/** The space that prepared data will need when containers overwrite it. No volume may take that before the switch. */
+interface Claim {
+  readonly room: Room;
+  readonly purpose: 'copy' | 'exchange';
+  readonly timer: NodeJS.Timeout;
+}
+
+/** Only the user can bring lost data back, so a retry would wait for ever. */
+function rethrowAsFinal(cause: unknown): never {
+  throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
+}
+
+/** Rolls back the volumes that this host stores. Each method can be repeated. */
+export class RollbackReplicas {
+  readonly #deps: RollbackReplicasDeps;
+  /** By volume ID. */
+  readonly #claims = new Map<string, Claim>();
+
+  constructor(deps: RollbackReplicasDeps) {
+    this.#deps = deps;
+  }
+
+  /** Lets the host of an operation call the methods. */
+  serve(ctx: Ctx, link: LinkRoutes): void {
+    for (const method of ['prepare', 'replace', 'discard'] as const)
+      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }) =>
+        this[method](caller, input, () => undefined),
+      );
+  }
+
+  /**
+   * Builds the new data beside the present one, which containers may still use. If the pool has no room for
+   * that, it builds nothing: `replace` then exchanges the data with the snapshot.
+   * @throws `no_space`; what `chooseSnapshot` throws; `conflict` if the data is lost
+   */
+  async prepare(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<null> {
+    await this.#prepare(ctx, await this.#reserved(ctx, rollback), rollback, progress);
+    return null;
+  }
+
+  /** Returns how the volume gets its new data. */
+  async #prepare(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    rollback: ReplicaRollback,
+    progress: Progress,
+  ): Promise<'copy' | 'exchange' | 'done'> {
+    const { snapshotSpace, store, targets } = this.#deps;
+    if (await this.#hasSwitched(volume, rollback)) return 'done';
+    const replica = replicaOf(volume);
+    const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
+    await this.#requireData(volume);
+    await targets.startKeeper(ctx);
+    this.#release(volume);
+    const claimBytes = await store.snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrowAsFinal);
+    let room: Room | undefined;
+    try {
+      room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
+      await store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
+        room?.progress(doneBytes, totalBytes);
+        progress(doneBytes, totalBytes);
+      });
+      this.#keep(ctx, volume, room, 'copy');
+      return 'copy';
+    } catch (reason) {
+      room?.release();
+      if (claimBytes === null || !hasCode(reason, 'no_space')) rethrowAsFinal(reason);
+    }
+    if (claimBytes > 0) {
+      const need = { action: 'rollback', volume, source: { allocatedBytes: claimBytes } } as const;
+      this.#keep(ctx, volume, await snapshotSpace.reserve(ctx, need), 'exchange');
+    }
+    return 'exchange';
+  }
+
+  /**
+   * Replaces the data of a volume that the operation holds exclusively.
+   * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After other errors the data is as
+   * it was
+   */
+  async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
+    const { events, summaries, work } = this.#deps;
+    const volume = await this.#reserved(ctx, rollback);
+    if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    // The pool may have room by now, or a restart has discarded the new data.
+    const mayExchange = this.#claims.get(volume.id)?.purpose !== 'copy' && !isShared(volume);
+    const isExchange = mayExchange && (await this.#prepare(ctx, volume, rollback, progress)) === 'exchange';
+    let result: ReplicaResult;
+    try {
+      result = await work.locks.run(ctx, volume.name, () =>
+        this.#switch(ctx, volume, rollback, { isExchange, progress }),
+      );
+    } catch (cause) {
+      if (!(await this.#hasSwitched(volume, rollback))) throw cause;
+      throw new AppError('unavailable', AppError.from(cause).message, { cause });
+    }
+    this.#release(volume);
+    const { snapshot, keepAs } = rollback;
+    ctx.log.info({ volume: volume.name, snapshot, keptAs: keepAs }, 'rolled the volume back');
+    events.note({
+      type: 'snapshot',
+      action: 'rollback',
+      actorId: `${volume.name}@${snapshot}`,
+      attributes: { keptAs: keepAs, ...(result === 'exchanged' && { exchanged: 'true' }) },
+    });
+    await summaries.refresh(ctx, volume);
+    return result;
+  }
+
+  /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. */
+  async wipe(ctx: Ctx, rollback: ReplicaRollback): Promise<void> {
+    const { store, work } = this.#deps;
+    const volume = await this.#reserved(ctx, rollback);
+    if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    // If this host were suspended now, it could destroy what other hosts have written by the time it wakes.
+    if (isShared(volume)) return;
+    await work.locks.run(ctx, volume.name, async () => {
+      const replica = replicaOf(volume);
+      if (await this.#hasSwitched(volume, rollback)) return;
+      chooseSnapshot(await store.snapshots.list(replica), rollback);
+      await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
+      await store.snapshots.wipe(ctx, replica);
+    });
+  }
+
+  /** Deletes what `prepare` has built, unless it has become the data of the volume. */
+  async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<null> {
+    await this.#discard(await this.#reserved(ctx, rollback));
+    return null;
+  }
+
+  /**
+   * A rollback keeps what it replaces, so it needs some data, however damaged. Without any, only the store can say how to get it back.
+   * @throws `conflict`, because a retry would wait for the user for ever
+   */
+  async #requireData(volume: VolumeRecord): Promise<void> {
+    const { store } = this.#deps;
+    const replica = replicaOf(volume);
+    if ((await store.sizeOf(replica)) !== null) return;
+    await store.verify(replica).catch((cause: unknown) => {
+      const text = `cannot roll back volume ${volume.name}: ${AppError.from(cause).message}`;
+      throw new AppError('conflict', text, { cause });
+    });
+  }
+
+  async #discard(volume: VolumeRecord): Promise<void> {
+    this.#release(volume);
+    await this.#deps.store.snapshots.discardRollBack(replicaOf(volume));
+  }
+
+  #keep({ log }: Ctx, volume: VolumeRecord, room: Room, purpose: Claim['purpose']): void {
+    const { name, reservation } = volume;
+    const discardIfAbandoned = () => {
+      if (this.#deps.records.readableVolume(name)?.reservation?.operation === reservation?.operation) return;
+      this.#discard(volume).catch((err: unknown) => {
+        log.warn({ volume: name, err }, 'cannot delete the data of an abandoned rollback');
+      });
+    };
+    this.#release(volume);
+    this.#claims.set(volume.id, {
+      room,
+      purpose,
+      timer: setInterval(discardIfAbandoned, ABANDONED_MS).unref(),
+    });
+  }
+
+  #release({ id }: VolumeRecord): void {
+    const claim = this.#claims.get(id);
+    this.#claims.delete(id);
+    clearInterval(claim?.timer);
+    claim?.room.release();
+  }
+
+  async #switch(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    rollback: ReplicaRollback,
+    { isExchange, progress }: { readonly isExchange: boolean; readonly progress: Progress },
+  ): Promise<ReplicaResult> {
+    const { records, store, targets, work } = this.#deps;
+    const { operation, keepAs, project } = rollback;
+    const replica = replicaOf(volume);
+    const snapshots = await store.snapshots.list(replica);
+    const earlier = snapshots.find((one) => one.operation === operation);
+    const source = earlier?.exchangedWith ?? describeSource(chooseSnapshot(snapshots, rollback));
+    // This makes the target close the backing file.
+    await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
+    await targets.startKeeper(ctx);
+    const kept = {
+      name: keepAs,
+      kind: 'rollback',
+      createdAt: new Date().toISOString(),
+      project,
+      operation,
+      fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
+      ...(isExchange && { exchangedWith: source }),
+    } as const;
+    const confirm = () => this.#reserved(ctx, rollback);
+    const generation = await store.snapshots.rollBack(ctx, replica, {
+      name: source.name,
+      kept,
+      progress,
+      confirm,
+    });
+    await failPoint('before rollback record');
+    await records.change(ctx, volume, (now) => ({
+      ...withActiveReplica(withReplacedData(now, source.fileSystemBytes), { generation }),
+      filling: undefined,
+    }));
+    return isExchange || earlier?.exchangedWith !== undefined ? 'exchanged' : null;
+  }
+
+  async #hasSwitched(volume: VolumeRecord, { operation }: ReplicaRollback): Promise<boolean> {
+    const snapshots = await this.#deps.store.snapshots.list(replicaOf(volume));
+    return snapshots.some((snapshot) => snapshot.operation === operation);
+  }
+
+  async #reserved(ctx: Ctx, { operation, volume: name }: ReplicaRollback): Promise<VolumeRecord> {
+    const { node, records } = this.#deps;
+    rejectIfDuplicateNode(this.#deps, name);
+    const volume = await records.fetch(ctx, name);
+    if (volume?.reservation?.operation === operation && isReachableFrom(volume, node)) return volume;
+    throw new AppError('conflict', `the rollback no longer has volume ${name}: repeat the command`);
+  }
+}

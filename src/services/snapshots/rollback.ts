@@ -1,0 +1,250 @@
+/**
+ * The operation that returns volumes to a snapshot. It runs on the host that stores the first one, and calls the others.
+ *
+ * INVARIANTS
+ * - All that is slow or likely to fail comes first, while containers still run and the operation can be canceled.
+ * - Once a volume has other data, the operation waits for hosts and for space instead of leaving the others behind.
+ * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { nameByTime, parseSnapshotName } from '../../lib/snapshot-names.js';
+import { few } from '../../lib/text.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { Operations } from '../../operations/operations.js';
+import type { VolumeUsers } from '../../operations/volume-users.js';
+import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { isHeldExclusively, storingNode } from '../../volumes/records/volume.js';
+import { reservedError } from '../../volumes/volume-errors.js';
+import {
+  chooseSnapshot,
+  type ReplicaResult,
+  type RollbackReplicas,
+  replicaRollbackShape,
+  rollbackRoutes,
+} from './rollback-replicas.js';
+import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
+import type { SnapshotService } from './snapshot-service.js';
+
+/** What a rollback works with. */
+export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep'>;
+  readonly snapshots: Pick<SnapshotService, 'list'>;
+  readonly users: VolumeUsers;
+  readonly replicas: RollbackReplicas;
+}
+
+const KIND = 'rollback';
+
+const parametersShape = replicaRollbackShape.omit({ operation: true, volume: true }).extend({
+  restart: z.boolean(),
+  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
+});
+
+type Rollback = RunningOperation<z.infer<typeof parametersShape>>;
+
+const checkpointShape = z.object({
+  /** The hosts that may have stopped containers. */
+  nodes: z.array(z.string()).default([]),
+  /** Names of the volumes that have the data of the snapshot. */
+  replaced: z.array(z.string()).default([]),
+  /** Those of them whose snapshot has become their data. */
+  exchanged: z.array(z.string()).default([]),
+});
+
+type Checkpoint = z.infer<typeof checkpointShape>;
+
+/** Returns the kind of operation that rolls volumes back. */
+export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof parametersShape>> {
+  return {
+    name: KIND,
+    isForAnyHost: true,
+    parameters: parametersShape,
+    waitsItsTurn: true,
+    steps: [
+      { name: 'preparing the data', run: (ctx, rollback) => prepare(ctx, deps, rollback) },
+      { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
+      {
+        name: 'replacing the data',
+        isPointOfNoReturn: true,
+        run: (ctx, rollback) => replace(ctx, deps, rollback),
+      },
+      { name: 'finishing', run: (ctx, rollback) => finish(ctx, deps, rollback) },
+    ],
+    undo: (ctx, rollback) => undo(ctx, deps, rollback),
+  };
+}
+
+/** Implements `Rollbacks.begin`. It finds most reasons for a failure before it records an operation. */
+export async function beginRollback(
+  ctx: Ctx,
+  deps: RollbackDeps,
+  request: RollbackRequest,
+): Promise<OperationRecord> {
+  const { operations, records, snapshots, users } = deps;
+  const { subject, project, restart, after } = request;
+  const snapshot = parseSnapshotName(request.snapshot);
+  const names = [...new Set(request.volumes)];
+  const running = await findRunning(ctx, deps, request);
+  if (running !== undefined) return running;
+  const lists = await Promise.all(
+    names.map(async (name) => [name, await snapshots.list(ctx, name)] as const),
+  );
+  const taken = new Set(lists.flatMap(([, list]) => list.map(({ name }) => name)));
+  const keepAs = parseSnapshotName(request.keepAs ?? nameByTime(new Date(), taken, 'before-rollback-'));
+  for (const [volume, list] of lists) chooseSnapshot(list, { operation: '', volume, snapshot, keepAs });
+  const volumes = (await Promise.all(names.map((name) => records.fetch(ctx, name)))).flatMap(
+    (one) => one ?? [],
+  );
+  if (after === undefined) await users.check(ctx, volumes, restart);
+  const node = volumes.map(storingNode).find((one) => one !== null) ?? deps.node;
+  const parameters = { snapshot, keepAs, project, restart, after };
+  return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters });
+}
+
+/**
+ * Returns the running rollback that the request repeats. A second one must not wait its turn: it would replace what containers write
+ * after the first, and its user would never hear which snapshot has the data from before both.
+ * @throws `conflict` if another rollback has one of the volumes
+ */
+async function findRunning(
+  ctx: Ctx,
+  { operations, records }: RollbackDeps,
+  request: RollbackRequest,
+): Promise<OperationRecord | undefined> {
+  const names = new Set(request.volumes);
+  for (const operation of await operations.list(ctx)) {
+    const { id, kind, node, volumes } = operation;
+    const shared = volumes.find(({ name }) => names.has(name));
+    if (shared === undefined || !isRollingBack(operation)) continue;
+    if (isRepeatedBy(operation, request)) return operation;
+    throw reservedError(
+      shared.name,
+      { operation: id, kind, node, hold: 'none' },
+      records.nodeName(node),
+      'conflict',
+    );
+  }
+  return undefined;
+}
+
+function isRollingBack({ kind, state, ending }: OperationRecord): boolean {
+  return kind === KIND && state === 'running' && (ending ?? 'succeeded') === 'succeeded';
+}
+
+function isRepeatedBy({ parameters, volumes }: OperationRecord, request: RollbackRequest): boolean {
+  const { snapshot, keepAs } = parametersShape.parse(parameters);
+  const hasSameVolumes = isDeepStrictEqual(
+    new Set(volumes.map(({ name }) => name)),
+    new Set(request.volumes),
+  );
+  return hasSameVolumes && snapshot === request.snapshot && keepAs === (request.keepAs ?? keepAs);
+}
+
+function checkpointOf(rollback: Rollback): Checkpoint {
+  return checkpointShape.parse(rollback.checkpoint() ?? {});
+}
+
+async function prepare(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+  for (const { name } of rollback.volumes) await onStoringHost(ctx, deps, rollback, ['prepare', name]);
+}
+
+async function takeVolumes(ctx: Ctx, { operations, users }: RollbackDeps, rollback: Rollback): Promise<void> {
+  const { after, restart } = rollback.parameters;
+  if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
+    throw new AppError(
+      'conflict',
+      `operation ${after.id}, which has begun this rollback, has ended: repeat the command`,
+    );
+  await users.takeVolumes(ctx, rollback, {
+    restart,
+    offersRestart: after === undefined,
+    async beforeStop(node) {
+      const checkpoint = checkpointOf(rollback);
+      if (checkpoint.nodes.includes(node)) return;
+      await rollback.saveCheckpoint(ctx, { ...checkpoint, nodes: [...checkpoint.nodes, node] });
+    },
+  });
+}
+
+async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+  for (const { name } of rollback.volumes) {
+    const checkpoint = checkpointOf(rollback);
+    if (checkpoint.replaced.includes(name)) continue;
+    const result = await onStoringHost(ctx, deps, rollback, ['replace', name]).catch((reason: unknown) => {
+      throw checkpoint.replaced.length === 0 ? reason : explainHalfway(rollback, AppError.from(reason));
+    });
+    const exchanged = result === 'exchanged' ? [...checkpoint.exchanged, name] : checkpoint.exchanged;
+    await rollback.saveCheckpoint(ctx, {
+      ...checkpoint,
+      replaced: [...checkpoint.replaced, name],
+      exchanged,
+    });
+  }
+}
+
+/** Says that only some volumes have the data of the snapshot. The runner retries unless the cause is final. */
+function explainHalfway(rollback: Rollback, cause: AppError): AppError {
+  const done = `Only ${few(checkpointOf(rollback).replaced)} was rolled back`;
+  if (cause.code !== 'conflict' && cause.code !== 'not_found')
+    return new AppError('unavailable', `${cause.message}. ${done} yet: the rollback keeps trying`, { cause });
+  const remedy = `to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`;
+  return new AppError('conflict', `${cause.message}. ${done}: ${remedy}`, { cause });
+}
+
+async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+  const { id, volumes, parameters } = rollback;
+  const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
+  const { exchanged, nodes } = checkpointOf(rollback);
+  const consumed = exchanged.length === 0 ? '' : `. ${describeExchange(exchanged, parameters.snapshot)}`;
+  await rollback.remark(ctx, `the replaced data is kept as ${kept}${consumed}`);
+  await endExclusiveHold(ctx, deps, rollback);
+  const problems = await deps.users.start(ctx, id, nodes);
+  if (problems.length === 0) return;
+  const text = `the data is rolled back, and the replaced data is kept as ${kept}. But ${problems.join('. Also, ')}`;
+  throw new AppError('conflict', text);
+}
+
+async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+  const { nodes, replaced } = checkpointOf(rollback);
+  const left = rollback.volumes.filter(({ name }) => !replaced.includes(name));
+  if (left.length === 0) return;
+  await endExclusiveHold(ctx, deps, rollback);
+  const problems = await deps.users.start(ctx, rollback.id, nodes);
+  if (problems.length > 0) await rollback.remark(ctx, problems.join('. Also, '));
+  // A host that does not answer discards the data when it sees that the reservation has ended.
+  await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));
+}
+
+/** The convergence that follows the change of the hold may fail. That must not keep the containers from starting. */
+async function endExclusiveHold(ctx: Ctx, { records }: RollbackDeps, rollback: Rollback): Promise<void> {
+  await rollback.hold(ctx, 'none').catch((reason: unknown) => {
+    const volumes = rollback.volumes.flatMap(({ name }) => records.volume(name) ?? []);
+    if (volumes.some(isHeldExclusively)) throw reason;
+  });
+}
+
+/** Calls a method of `RollbackReplicas` on the host with the data of a volume. Only this host reports progress. */
+async function onStoringHost(
+  ctx: Ctx,
+  { link, node, records, replicas }: RollbackDeps,
+  rollback: Rollback,
+  [method, name]: readonly [method: keyof typeof rollbackRoutes, volume: string],
+): Promise<ReplicaResult> {
+  const { snapshot, keepAs, project } = rollback.parameters;
+  const input = { operation: rollback.id, volume: name, snapshot, keepAs, project };
+  const volume: VolumeRecord | null = await records.fetch(ctx, name);
+  const host = (volume && storingNode(volume)) ?? node;
+  if (host === node)
+    return replicas[method](ctx, input, (doneBytes, totalBytes) => {
+      rollback.reportProgress(doneBytes, totalBytes);
+    });
+  return link.request(ctx, host, rollbackRoutes[method], input).catch((cause: unknown) => {
+    if (!hasCode(cause, 'unavailable') || records.isOfCluster(host)) throw cause;
+    const text = `volume ${name} is stored on host ${records.nodeName(host)}, which was removed from the cluster`;
+    throw new AppError('conflict', text, { cause });
+  });
+}

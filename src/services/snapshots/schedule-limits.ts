@@ -1,0 +1,113 @@
+/**
+ * Refuses a schedule that would skip each snapshot while containers use its volume. The data decides, not the size of the volume: an
+ * empty one can have a schedule in any pool. If it outgrows the limit later, schedules.ts records the skips, and `status` reports them.
+ */
+import type { Ctx } from '../../context.js';
+import type { SnapshotCost, Snapshots } from '../../dataplane/pools/snapshots.js';
+import { AppError, hasCode } from '../../errors.js';
+import { formatDuration } from '../../lib/duration.js';
+import { parseSchedule } from '../../lib/time-schedule.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { activeReplica } from '../../volumes/records/volume.js';
+import type { SnapshotDeps } from './deps.js';
+import { keyOf, runningController, runningUser } from './hosts.js';
+import { checkRoutineSpaceRoute, estimateRoute, flushRoute } from './routes.js';
+
+/** How long a scheduled snapshot may hold the writers of its volume. */
+export const MAX_HOLD_MS = 1000;
+
+const GIB = 2 ** 30;
+
+/** Says that a snapshot would exceed `MAX_HOLD_MS`. */
+export function describeLongHold({ holdMs }: SnapshotCost): string {
+  const hold = formatDuration(Math.ceil(holdMs / 1000) * 1000);
+  return `its containers could not write for about ${hold}, and a schedule allows ${formatDuration(MAX_HOLD_MS)}`;
+}
+
+/** Says how a volume whose snapshots exceed `MAX_HOLD_MS` gets snapshots. */
+export function remedyForLongHold(volume: string, { copyBytes, isInstant }: SnapshotCost): string {
+  if (isInstant) return 'Take snapshots by hand, at a quiet time';
+  // The pool needs the data, twice as much free for a scheduled snapshot, and its reserve.
+  const gib = String(Math.ceil((4 * copyBytes) / GIB) + 1);
+  return (
+    'Its pool copies snapshots: take them by hand, or move the volume to a pool with instant snapshots. On its host, run ' +
+    `"docker openebs pool create instant --size ${gib}G" and "docker openebs volume move ${volume} --pool instant --restart"`
+  );
+}
+
+/**
+ * Checks the schedule that `volume update` is about to set. Accepts one that keeps no more than the present one, because a lower number
+ * frees space. Also accepts it while a host of the volume is unavailable.
+ * @throws `conflict`; `no_space`
+ */
+export async function checkNewSchedule(
+  ctx: Ctx,
+  deps: SnapshotDeps,
+  volume: VolumeRecord,
+  schedule: string,
+): Promise<void> {
+  const present = parseSchedule(volume.snapshotSchedule);
+  const wanted = [...(parseSchedule(schedule) ?? [])];
+  if (volume.status !== 'ready' || wanted.every(([period, count]) => count <= (present?.get(period) ?? 0)))
+    return;
+  const refusal = `a schedule would take no snapshot of volume ${volume.name}`;
+  try {
+    const controller = runningController(deps, volume);
+    await flush(ctx, deps, volume).catch(() => undefined);
+    const cost = await deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
+    if (cost.holdMs > MAX_HOLD_MS)
+      throw new AppError(
+        'conflict',
+        `${refusal} while it is in use: ${describeLongHold(cost)}. ${remedyForLongHold(volume.name, cost)}`,
+      );
+    await deps.link.request(ctx, controller, checkRoutineSpaceRoute, keyOf(volume));
+  } catch (reason) {
+    if (!hasCode(reason, 'unavailable', 'deadline_exceeded')) throw reason;
+    ctx.log.info({ volume: volume.name, err: reason }, 'cannot check whether the schedule can run');
+  }
+}
+
+/** The store does not see what is still in the cache of the file system. */
+async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promise<void> {
+  const user = runningUser(deps, volume);
+  if (user !== undefined) await deps.link.request(ctx, user, flushRoute, keyOf(volume));
+}
+
+/**
+ * Checks the schedule of a clone or an import, on the host that is about to copy `dataBytes` for it.
+ * @throws `conflict`
+ */
+export async function checkScheduleOfNewVolume(
+  snapshots: Snapshots,
+  volume: VolumeRecord,
+  dataBytes: number,
+): Promise<void> {
+  if (volume.snapshotSchedule === '') return;
+  const cost = await snapshots.estimateIn(activeReplica(volume).pool, dataBytes);
+  if (cost.holdMs <= MAX_HOLD_MS) return;
+  throw new AppError(
+    'conflict',
+    `a schedule would take no snapshot of volume ${volume.name} while it is in use: ${describeLongHold(cost)}. Create it without the ` +
+      `option snapshots, and set that later. ${remedyForLongHold(volume.name, cost)}`,
+  );
+}
+
+/**
+ * Checks that a move into a pool of this host does not stop the schedule of the volume. One that skips already is no obstacle.
+ * @throws `conflict`
+ */
+export async function checkScheduleOfMove(
+  snapshots: Snapshots,
+  volume: VolumeRecord,
+  pool: string,
+  dataBytes: number,
+): Promise<void> {
+  if (volume.snapshotSchedule === '' || volume.snapshotSkip !== undefined) return;
+  const cost = await snapshots.estimateIn(pool, dataBytes);
+  if (cost.holdMs <= MAX_HOLD_MS) return;
+  throw new AppError(
+    'conflict',
+    `in pool ${pool}, which copies snapshots, the schedule of volume ${volume.name} would take none: ${describeLongHold(cost)}. Choose a ` +
+      `pool with instant snapshots ("docker openebs pool ls"), or end the schedule: docker openebs volume update ${volume.name} -o snapshots=none`,
+  );
+}

@@ -1,0 +1,174 @@
+/**
+ * The operation `snapshot`. It runs on the controller of its first volume. It has one step, because a capture survives no crash: the
+ * step finds the snapshot complete, or deletes its parts and begins again.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
+import { AppError, hasCode } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import { nameByTime, SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { attemptSnapshot } from './attempt.js';
+import type { SnapshotDeps } from './deps.js';
+import { findVolume, keyOf, listSnapshots, runningController } from './hosts.js';
+import { deleteRoute } from './routes.js';
+import type { SnapshotRequest } from './snapshot-service.js';
+
+/** What the record of the operation keeps of its request. */
+export type SnapshotParameters = Omit<SnapshotRequest, 'volumes' | 'subject'>;
+
+type Running = RunningOperation<SnapshotParameters>;
+
+/** The snapshots that a volume has. */
+interface Listed {
+  readonly volume: VolumeRecord;
+  readonly snapshots: readonly Snapshot[];
+}
+
+/**
+ * The pauses before the later attempts. Together they are long enough for a plugin to restart. There is a last one, because each attempt
+ * may hold the writers, and because the volumes stay reserved.
+ */
+export const RETRY_PAUSES_MS: readonly number[] = [200, 2000, 5000, 10_000];
+
+/** Returns the kind of operation that takes a snapshot. */
+export function snapshotKind(
+  deps: SnapshotDeps,
+  pausesMs = RETRY_PAUSES_MS,
+): OperationKind<SnapshotParameters> {
+  return {
+    name: 'snapshot',
+    isForAnyHost: true,
+    waitsItsTurn: true,
+    endsWithItsHost: true,
+    parameters: z.object({
+      name: z.string().regex(SNAPSHOT_NAME).optional(),
+      kind: z.enum(SNAPSHOT_KINDS),
+      project: z.string().optional(),
+      periods: z.array(z.string()).optional(),
+      maxHoldMs: z.number().optional(),
+    }),
+    steps: [
+      { name: 'taking the snapshot', run: (ctx, running) => takeOrGiveUp(ctx, deps, running, pausesMs) },
+    ],
+    undo: (ctx, running) => undo(ctx, deps, running),
+  };
+}
+
+async function takeOrGiveUp(
+  ctx: Ctx,
+  deps: SnapshotDeps,
+  running: Running,
+  pausesMs: readonly number[],
+): Promise<void> {
+  await retryAttempts(ctx, pausesMs, () => take(ctx, deps, running)).catch((reason: unknown) => {
+    ctx.signal.throwIfAborted();
+    throw noteFailure(deps, running, reason);
+  });
+}
+
+/** Repeats an attempt to take a snapshot after each of these pauses, as long as its failure is temporary. */
+export async function retryAttempts<Result>(
+  ctx: Ctx,
+  pausesMs: readonly number[],
+  attempt: () => Promise<Result>,
+): Promise<Result> {
+  for (const pauseMs of pausesMs) {
+    try {
+      return await attempt();
+    } catch (err) {
+      ctx.signal.throwIfAborted();
+      if (!isTemporary(err)) throw err;
+      ctx.log.info({ err }, 'cannot take the snapshot yet: retrying');
+      await sleep(pauseMs, ctx.signal);
+    }
+  }
+  return attempt();
+}
+
+function isTemporary(reason: unknown): reason is AppError {
+  return hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded');
+}
+
+/** Reports the failure in the journal, and returns an error that the runner does not retry. */
+function noteFailure({ events }: SnapshotDeps, { parameters, volumes }: Running, cause: unknown): AppError {
+  const error = isTemporary(cause)
+    ? new AppError('conflict', `${cause.message}. No snapshot was taken: try again later`, { cause })
+    : AppError.from(cause);
+  const attributes = { kind: parameters.kind, error: error.message };
+  for (const { name } of volumes)
+    events.note({ type: 'snapshot', action: 'fail', actorId: name, attributes });
+  return error;
+}
+
+async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
+  const { id, parameters, volumes } = running;
+  const { kind, maxHoldMs, periods, project } = parameters;
+  const lists = await Promise.all(
+    volumes.map(async (key): Promise<Listed> => {
+      const volume = await findVolume(ctx, deps, key);
+      return { volume, snapshots: await listSnapshots(ctx, deps, volume) };
+    }),
+  );
+  const done = lists.filter(({ snapshots }) => snapshots.some(({ operation }) => operation === id));
+  if (done.length === lists.length) return;
+  const name = nameOf(running) ?? (await chooseName(ctx, running, lists));
+  for (const { volume } of done) await deleteOwn(ctx, deps, volume, { name, operation: id });
+  rejectTakenName(lists, name, id);
+  await attemptSnapshot(ctx, deps, {
+    volumes,
+    label: { name, kind, project, periods, operation: id },
+    maxHoldMs,
+    consent: `take it with --yes${kind === 'project' ? ' (for a provider service, raise max-hold)' : ''}`,
+    progress: (doneBytes, totalBytes) => {
+      running.reportProgress(doneBytes, totalBytes);
+    },
+  });
+}
+
+function nameOf(running: Running): string | undefined {
+  return running.parameters.name ?? z.string().optional().parse(running.checkpoint());
+}
+
+/** The volumes are reserved, so nobody else can take the name. */
+async function chooseName(ctx: Ctx, running: Running, lists: readonly Listed[]): Promise<string> {
+  const taken = lists.flatMap(({ snapshots }) => snapshots.map((snapshot) => snapshot.name));
+  const name = nameByTime(new Date(), new Set(taken));
+  await running.saveCheckpoint(ctx, name);
+  return name;
+}
+
+function rejectTakenName(lists: readonly Listed[], name: string, operation: string): void {
+  const isInTheWay = (snapshot: Snapshot) => snapshot.name === name && snapshot.operation !== operation;
+  const volume = lists.find(({ snapshots }) => snapshots.some(isInTheWay))?.volume.name;
+  if (volume === undefined) return;
+  const text = `volume ${volume} already has a snapshot ${name}: choose another name`;
+  throw new AppError('conflict', text);
+}
+
+async function deleteOwn(
+  ctx: Ctx,
+  deps: SnapshotDeps,
+  volume: VolumeRecord,
+  own: Pick<Snapshot, 'name' | 'operation'>,
+): Promise<void> {
+  await deps.link.request(ctx, runningController(deps, volume), deleteRoute, {
+    volume: keyOf(volume),
+    ...own,
+  });
+}
+
+/** Does not wait for a host that is lost: the volumes of the other hosts would stay reserved. */
+async function undo(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
+  const name = nameOf(running);
+  if (name === undefined) return;
+  const results = await Promise.allSettled(
+    running.volumes.map(async (key) =>
+      deleteOwn(ctx, deps, await findVolume(ctx, deps, key), { name, operation: running.id }),
+    ),
+  );
+  const failed = results.find((result) => result.status === 'rejected');
+  if (failed) throw new AppError('conflict', AppError.from(failed.reason).message);
+}

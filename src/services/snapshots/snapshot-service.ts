@@ -1,0 +1,76 @@
+/**
+ * The contract of snapshots for commands, schedules and projects. It works on any host. The store of a volume's controller is the
+ * truth about its snapshots; the record of the volume has only a summary.
+ *
+ * ERRORS
+ * Each method throws `not_found` if a volume does not exist, and `unavailable` if the host with its data does not answer.
+ */
+import type { Ctx } from '../../context.js';
+import type { Snapshot, SnapshotCost, SnapshotKind } from '../../dataplane/pools/snapshots.js';
+import { AppError } from '../../errors.js';
+import type { SnapshotReference } from '../../lib/snapshot-names.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
+
+/** Takes, lists and removes snapshots. */
+export interface SnapshotService {
+  /** Returns what one snapshot of all these volumes costs. `holdMs` is 0 if no host uses any of them. */
+  estimate(ctx: Ctx, volumes: readonly string[]): Promise<SnapshotCost>;
+  /**
+   * Checks that the pools have the space for one snapshot of all these volumes now.
+   * @throws `no_space`, as a `ShortageError` if the missing amount is known
+   */
+  checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;
+  /**
+   * Begins an operation of the kind `snapshot`, and returns before it has run. It waits until earlier operations on its volumes have
+   * ended. Then all volumes get the snapshot at one point in time, or none does. `Operations.awaitEnd` returns the result; each
+   * snapshot has the ID of the operation in its label.
+   * @throws `invalid_argument` for a wrong name; `conflict` if a volume is not ready
+   */
+  begin(ctx: Ctx, request: SnapshotRequest): Promise<OperationRecord>;
+  /** Lists the snapshots of a volume, the oldest first. */
+  list(ctx: Ctx, volume: string): Promise<Snapshot[]>;
+  /**
+   * Deletes a snapshot for good.
+   * @throws `not_found` if there is none; `conflict` while an operation of another kind has the volume
+   */
+  remove(ctx: Ctx, volume: string, name: string): Promise<void>;
+}
+
+/** Asks for a snapshot of one or more volumes. */
+export interface SnapshotRequest {
+  readonly volumes: readonly string[];
+  /** What users call its object: the name of a volume or of a project. */
+  readonly subject: string;
+  /** Without it, the name tells the time (`nameByTime`). The operation fails if a volume has a snapshot of this name. */
+  readonly name?: string | undefined;
+  readonly kind: SnapshotKind;
+  readonly project?: string | undefined;
+  /** For a schedule: `hourly`, `daily` and so on. */
+  readonly periods?: readonly string[] | undefined;
+  /** The operation fails if it expects that writers would wait for longer, and if they really wait about three times as long. */
+  readonly maxHoldMs?: number | undefined;
+}
+
+/** Says that a volume has no snapshot of this name. */
+export function missingSnapshotError({ volume, name }: SnapshotReference): AppError {
+  const text = `volume ${volume} has no snapshot ${name}: "docker openebs snapshot ls ${volume}" lists its snapshots`;
+  return new AppError('not_found', text);
+}
+
+/**
+ * Checks that a user's deletion of a snapshot breaks no project snapshot.
+ * @param snapshots those of the volume
+ * @throws `conflict`
+ */
+export function rejectPartOfProject(
+  snapshots: readonly Snapshot[],
+  { volume, name }: SnapshotReference,
+): void {
+  const project = snapshots.find((one) => one.name === name)?.project;
+  if (project === undefined) return;
+  throw new AppError(
+    'conflict',
+    `${volume}@${name} is a part of snapshot ${name} of project ${project}, which cannot be rolled back without it. To delete that whole ` +
+      `snapshot, run "docker openebs project rm ${project} ${name}" on the host of the project. To delete only this part, use --force`,
+  );
+}

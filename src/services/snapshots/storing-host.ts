@@ -1,0 +1,267 @@
+/** The part of snapshots on the controller of a volume: it captures, commits, lists and deletes for any host. */
+import type { Ctx } from '../../context.js';
+import { prepareClone } from '../../dataplane/file-systems/cloned.js';
+import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
+import { missingCapture, type PrivateCopy, type SnapshotCost } from '../../dataplane/pools/snapshots.js';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { LinkRoutes } from '../../cluster/link/link.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { replicaOf } from '../../volumes/records/volume.js';
+import { type Room, ShortageError } from '../../volumes/space/snapshot-space.js';
+import { LEASE_MS } from '../../volumes/using/write-pauses.js';
+import type { SnapshotDeps } from './deps.js';
+import { findVolume } from './hosts.js';
+import {
+  type AttemptKey,
+  captureRoute,
+  checkRoutineSpaceRoute,
+  checkSpaceRoute,
+  type Commit,
+  commitRoute,
+  deleteRoute,
+  type Deletion,
+  discardRoute,
+  estimateRoute,
+  keepRoute,
+  listRoute,
+  PAGE_LENGTH,
+  type Preparation,
+  prepareRoute,
+  renewCaptureRoute,
+  type Shortage,
+} from './routes.js';
+import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
+import { missingSnapshotError } from './snapshot-service.js';
+import type { Summaries } from './summaries.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+
+/** What the controller works with. */
+export interface StoringDeps extends SnapshotDeps {
+  readonly summaries: Pick<Summaries, 'refresh'>;
+}
+
+/** Serves the routes of the controller, and returns the access to the private copies on this host. */
+export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): PrivateSnapshots['read'] {
+  const { snapshots } = deps.store;
+  const captures = new Captures(life, deps);
+  const nothing = () => undefined;
+  link.serveRequest(life, estimateRoute, async (ctx, { input }) =>
+    snapshots.estimate(ctx, replicaOf(await findVolume(ctx, deps, input))),
+  );
+  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, deps, input));
+  link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
+    const volume = await findVolume(ctx, deps, input);
+    (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
+    return undefined;
+  });
+  link.serveRequest(life, listRoute, async (ctx, { input: { volume, after } }) => {
+    const all = await snapshots.list(replicaOf(await findVolume(ctx, deps, volume)));
+    return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
+  });
+  link.serveRequest(life, deleteRoute, (ctx, { input }) => deleteSnapshot(ctx, deps, input).then(nothing));
+  link.serveRequest(life, prepareRoute, (ctx, { input }) => captures.prepare(ctx, input));
+  link.serveRequest(life, captureRoute, (ctx, { input }) => captures.capture(ctx, input).then(nothing));
+  link.serveRequest(life, renewCaptureRoute, (_ctx, { input }) => Promise.resolve(captures.renew(input)));
+  link.serveRequest(life, commitRoute, (ctx, { input }) => captures.commit(ctx, input).then(nothing));
+  link.serveRequest(life, discardRoute, (_ctx, { input }) => captures.discard(input).then(nothing));
+  link.serveRequest(life, keepRoute, (ctx, { input }) => captures.keep(ctx, input).then(nothing));
+  return (ctx, key, read) => captures.read(ctx, key, read);
+}
+
+/** Keeps each reservation to the end, because the volumes may be in one pool. */
+async function findShortage(
+  ctx: Ctx,
+  deps: StoringDeps,
+  volumes: readonly VolumeKey[],
+): Promise<Shortage | null> {
+  const rooms: Room[] = [];
+  try {
+    for (const key of volumes) {
+      const volume = await findVolume(ctx, deps, key);
+      rooms.push(await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
+    }
+    return null;
+  } catch (reason) {
+    if (!(reason instanceof ShortageError)) throw reason;
+    return { message: reason.message, pool: reason.pool, missingBytes: reason.missingBytes };
+  } finally {
+    for (const room of rooms) room.release();
+  }
+}
+
+async function deleteSnapshot(
+  ctx: Ctx,
+  deps: StoringDeps,
+  { name, operation, volume: key }: Deletion,
+): Promise<void> {
+  const { events, snapshotSpace, store, summaries } = deps;
+  const volume = await findVolume(ctx, deps, key);
+  const replica = replicaOf(volume);
+  const found = (await store.snapshots.list(replica)).find((snapshot) => snapshot.name === name);
+  if (operation !== undefined && found?.operation !== operation) return;
+  if (!found) throw missingSnapshotError({ volume: volume.name, name });
+  await store.snapshots.delete(ctx, replica, name);
+  await failPoint('after snapshot delete');
+  snapshotSpace.released(replica.pool);
+  const attributes = { kind: found.kind };
+  events.note({ type: 'snapshot', action: 'destroy', actorId: `${volume.name}@${name}`, attributes });
+  await summaries.refresh(ctx, volume);
+}
+
+/** A capture, from the reservation of its space to its commit, or to the end of its private copy. */
+interface Capture {
+  readonly attempt: string;
+  readonly volume: VolumeRecord;
+  readonly name: string;
+  readonly room: Room;
+  readonly lease: NodeJS.Timeout;
+  /** Ends the work that is in progress. */
+  readonly ending: AbortController;
+  /** Resolves when the store no longer works on it. */
+  idle: Promise<unknown>;
+  doneBytes: number;
+  copy?: PrivateCopy;
+}
+
+/** The captures of this host. One that is not renewed is discarded, so the host that has asked for it may die. */
+class Captures {
+  readonly #life: Ctx;
+  readonly #deps: StoringDeps;
+  /** By `idOf`. */
+  readonly #captures = new Map<string, Capture>();
+
+  constructor(life: Ctx, deps: StoringDeps) {
+    this.#life = life;
+    this.#deps = deps;
+  }
+
+  async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
+    const { snapshotSpace, store, targets } = this.#deps;
+    const volume = await findVolume(ctx, this.#deps, key);
+    // A backup reads its private copy for hours, while the volume gets other snapshots.
+    for (const earlier of [...this.#captures.values()])
+      if (earlier.volume.id === volume.id && !earlier.copy) await this.discard(earlier);
+    await targets.startKeeper(ctx);
+    const cost = await store.snapshots.estimate(ctx, replicaOf(volume));
+    const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
+    // A caller that has left may already have begun its next attempt.
+    if (ctx.signal.aborted) room.release();
+    ctx.signal.throwIfAborted();
+    const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
+    const state = { ending: new AbortController(), idle: Promise.resolve(), doneBytes: 0 };
+    this.#captures.set(idOf({ attempt, volume }), { attempt, volume, name, room, lease, ...state });
+    return cost;
+  }
+
+  capture(caller: Ctx, key: AttemptKey): Promise<void> {
+    return this.#work(caller, key, async (ctx, capture) => {
+      await failPoint('before snapshot capture');
+      await this.#deps.store.snapshots.capture(
+        ctx,
+        replicaOf(capture.volume),
+        capture.name,
+        (done, total) => {
+          capture.doneBytes = done;
+          capture.room.progress(done, total);
+        },
+      );
+    });
+  }
+
+  renew(key: AttemptKey): number {
+    const capture = this.#find(key);
+    capture.lease.refresh();
+    return capture.doneBytes;
+  }
+
+  /** The capture stays until `discard`, so that a renewal that is on its way does not fail. */
+  commit(caller: Ctx, { heldMs, label, ...key }: Commit): Promise<void> {
+    const { events, store, summaries } = this.#deps;
+    return this.#work(caller, key, async (ctx, { room, volume }) => {
+      await room.confirm(ctx);
+      await failPoint('before snapshot commit');
+      await store.snapshots.commit(ctx, replicaOf(volume), label);
+      await failPoint('after snapshot commit');
+      const attributes = { kind: label.kind, heldMs: String(Math.round(heldMs)) };
+      events.note({
+        type: 'snapshot',
+        action: 'create',
+        actorId: `${volume.name}@${label.name}`,
+        attributes,
+      });
+      await summaries.refresh(ctx, volume);
+    });
+  }
+
+  keep(caller: Ctx, key: AttemptKey): Promise<void> {
+    return this.#work(caller, key, async (ctx, capture) => {
+      const { name, room, volume } = capture;
+      await room.confirm(ctx);
+      const cloned = { fs: volume.fs, growsToBytes: null, growsMounted: false };
+      const prepare = volume.formatted ? (file: string) => prepareClone(file, cloned) : undefined;
+      capture.copy = await this.#deps.store.snapshots.keepPrivate(ctx, replicaOf(volume), name, prepare);
+      await failPoint('after private snapshot');
+    });
+  }
+
+  read<Result>(caller: Ctx, key: AttemptKey, read: ReadCopy<Result>): Promise<Result> {
+    return this.#work(caller, key, (ctx, { copy, name, volume }) =>
+      copy ? read(ctx, copy.file, volume) : Promise.reject(missingCapture(name)),
+    );
+  }
+
+  /** Never rejects: the store removes what stays. */
+  async discard({ attempt, volume }: AttemptKey): Promise<void> {
+    const capture = this.#captures.get(idOf({ attempt, volume }));
+    if (!capture) return;
+    if (!capture.ending.signal.aborted) {
+      clearTimeout(capture.lease);
+      capture.ending.abort(new InterruptedError(volume.name, 'the host that takes it did not answer'));
+      capture.idle = capture.idle.then(() => this.#remove(capture));
+    }
+    await capture.idle;
+  }
+
+  async #remove(capture: Capture): Promise<void> {
+    const { copy, name, room, volume } = capture;
+    const removing =
+      copy?.[Symbol.asyncDispose]() ?? this.#deps.store.snapshots.discard(replicaOf(volume), name);
+    await Promise.resolve(removing).catch((err: unknown) => {
+      this.#life.log.warn({ volume: volume.name, err }, 'cannot remove an unfinished snapshot');
+    });
+    room.release();
+    if (copy) this.#deps.snapshotSpace.released(replicaOf(volume).pool);
+    this.#captures.delete(idOf(capture));
+  }
+
+  async #work<Result>(
+    caller: Ctx,
+    key: AttemptKey,
+    work: (ctx: Ctx, capture: Capture) => Promise<Result>,
+  ): Promise<Result> {
+    const capture = this.#find(key);
+    const { signal } = capture.ending;
+    capture.lease.refresh();
+    const working = work({ ...caller, signal: AbortSignal.any([caller.signal, signal]) }, capture);
+    capture.idle = working.catch(() => undefined);
+    return working.catch((reason: unknown) => {
+      throw AppError.from(signal.aborted ? signal.reason : reason);
+    });
+  }
+
+  #find({ attempt, volume }: AttemptKey): Capture {
+    const capture = this.#captures.get(idOf({ attempt, volume }));
+    if (!capture)
+      throw new InterruptedError(
+        volume.name,
+        'the plugin has restarted, or the host that takes it did not answer',
+      );
+    capture.ending.signal.throwIfAborted();
+    return capture;
+  }
+}
+
+function idOf({ attempt, volume }: AttemptKey): string {
+  return `${volume.id} ${attempt}`;
+}

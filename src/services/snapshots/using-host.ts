@@ -1,0 +1,53 @@
+/** The part of a snapshot on the host that uses a volume: it pauses the writers for the host that runs the operation. */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { LinkRoutes } from '../../cluster/link/link.js';
+import { sleep } from '../../lib/sleep.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { fileSystemBytesOf } from '../../volumes/records/growth.js';
+import type { SnapshotDeps } from './deps.js';
+import { findVolume } from './hosts.js';
+import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
+
+/** A flush only makes an estimate more exact, and a user waits for that. */
+const FLUSH_MS = 3000;
+const POLL_MS = 100;
+
+/** Serves the routes for pauses. */
+export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): void {
+  const { fileSystems, paths, pauses } = deps;
+  link.serveRequest(life, flushRoute, async (ctx, { input }) => {
+    const { id, name } = await findVolume(ctx, deps, input);
+    if (!pauses.isPaused(name)) await fileSystems.flush(withDeadline(ctx, FLUSH_MS), paths.mountpoint(id));
+    return undefined;
+  });
+  link.serveRequest(life, beginPauseRoute, (ctx, { input }) => beginPause(ctx, deps, input));
+  link.serveRequest(life, measureDataRoute, async (ctx, { input }) =>
+    measureData(deps, await findVolume(ctx, deps, input)),
+  );
+  link.serveRequest(life, pauseRoute, async (ctx, { input: { action, attempt, volume } }) => {
+    const key = { volume: volume.name, id: attempt };
+    await (action === 'cancel' ? pauses.cancel(key) : pauses[action](ctx, key));
+    return undefined;
+  });
+}
+
+async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Promise<boolean> {
+  const { pauses, stopping, work } = deps;
+  const volume = await findVolume(ctx, deps, input.volume);
+  // A freeze would use up the time that a container has for a clean stop.
+  while (!ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name))) await sleep(POLL_MS, ctx.signal);
+  const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));
+  await pauses.sync(ctx, { volume: volume.name, id: input.attempt });
+  return isMounted;
+}
+
+/** A volume that is not mounted has not changed since its last report. */
+async function measureData(
+  { fileSystems, paths, records, spaces }: SnapshotDeps,
+  volume: VolumeRecord,
+): Promise<number | null> {
+  const [measured] = await fileSystems.measure([
+    { mountpoint: paths.mountpoint(volume.id), sizeBytes: fileSystemBytesOf(volume) },
+  ]);
+  return (measured ?? spaces.of(volume, records.nodeRecords()))?.data ?? null;
+}

@@ -1,0 +1,42 @@
+/** With a real engine and `docker`: test/campaign/cluster-api/one-engine.test.ts */
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { engineEndpoint } from '../../../../src/cli/command-line/docker-globals.js';
+import { createContextFollower } from '../../../../src/cluster/docker-api/context-follower.js';
+import { readTar, type TarFile, type TarLink, writeTar } from '../../../../src/lib/tar.js';
+import { attempt } from '../../../../src/lib/attempt.js';
+import { createLog } from '../../../../src/log.js';
+
+/** As the engine does it: with archives. */
+const files = {
+  hasDirectory: (_ctx: unknown, folder: string) => Promise.resolve(!folder.startsWith('/removed')),
+  read: (_ctx: unknown, folder: string) =>
+    Promise.resolve(readTar(execFileSync('tar', ['-cC', folder, '.']))),
+  write(_ctx: unknown, folder: string, entries: readonly (TarFile | TarLink)[]) {
+    execFileSync('tar', ['-xC', folder], { input: writeTar(entries) });
+    return Promise.resolve();
+  },
+};
+
+it('the contexts follow the hosts that join, leave and return', async () => {
+  const config = mkdtempSync(join(tmpdir(), 'contexts-'));
+  onTestFinished(() => {
+    rmSync(config, { recursive: true });
+  });
+  mkdirSync(join(config, 'contexts/meta'), { recursive: true });
+  const list = join(config, 'folders');
+  writeFileSync(list, `/removed\n${config}\n`);
+  const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+  const follow = createContextFollower(ctx, { files, list, sockets: '/run/openebs' });
+  const known = () =>
+    ['one', 'two', 'openebs'].filter((context) =>
+      attempt(() => engineEndpoint({ config, context }, {}))?.includes('/run/openebs/'),
+    );
+  for (const hosts of [['one'], ['one', 'two'], ['one'], ['one', 'two']]) {
+    follow(hosts);
+    await expect.poll(known).toEqual([...hosts, 'openebs']);
+  }
+});

@@ -1,0 +1,86 @@
+/** Runs plugin/roles/BackupFiles.pm on real files, with programs of the shell in place of restic. */
+import { execFileSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { parseSparseFiles } from '../../../../src/services/backups/restic/backup-files.js';
+
+const MIB = 2 ** 20;
+const hexOf = (text: string) => Buffer.from(text).toString('hex');
+
+let top: string;
+const at = (path: string) => join(top, path);
+
+beforeEach(() => {
+  top = fs.mkdtempSync(join(tmpdir(), 'backup-files-'));
+  for (const directory of ['data/disks', 'target']) fs.mkdirSync(at(directory), { recursive: true });
+  const file = fs.openSync(at('data/disks/vm'), 'w');
+  for (let offset = 5; offset < 3 * MIB; offset += 2 ** 18) fs.writeSync(file, 'x'.repeat(5000), offset);
+  fs.ftruncateSync(file, 4 * MIB + 1);
+  fs.closeSync(file);
+});
+
+afterEach(() => {
+  execFileSync('rm', ['-rf', top]);
+});
+
+function call(name: string, ...words: string[]): string {
+  const perl = ['-Iplugin/roles', '-MBackupFiles', '-e', `BackupFiles::${name}(@ARGV)`, '--'];
+  return execFileSync('perl', [...perl, ...words], { encoding: 'utf8', stdio: 'pipe' });
+}
+
+const survey = () => call('survey', at('data'), at('list'), '1', 'echo', 'backup');
+const writeSparse = (...dump: string[]) =>
+  call('write_sparse', at('target'), at('list'), at('data'), ...dump);
+
+it('counts regular files as restic does, and lists the first link of each sparse one', () => {
+  fs.linkSync(at('data/disks/vm'), at('data/link'));
+  fs.symlinkSync('disks', at('data/soft'));
+  fs.writeFileSync(at('data/zeros'), Buffer.alloc(MIB));
+  // The description and the list count too.
+  expect(survey()).toBe('{"message_type":"survey","files":5}\nbackup --tag=files=5\n');
+  expect(parseSparseFiles(fs.readFileSync(at('list'), 'utf8'))).toMatchObject([
+    { sizeBytes: 4 * MIB + 1, hexPath: hexOf('/disks/vm') },
+  ]);
+});
+
+it('counts what it cannot read as a file, and writes no empty list', () => {
+  const script =
+    'rm disks/vm; for level in $(seq 22); do mkdir above; mv disks above/$0; mv above disks; done';
+  execFileSync('sh', ['-c', script, 'd'.repeat(200)], { cwd: at('data') });
+  expect(survey()).toContain('--tag=files=2');
+  expect(fs.existsSync(at('list'))).toBe(false);
+});
+
+it('writes the content with its short holes, also over the file of an earlier attempt', () => {
+  survey();
+  fs.mkdirSync(at('target/disks'));
+  fs.writeFileSync(at('target/disks/vm'), Buffer.alloc(MIB, 1));
+  writeSparse('cat');
+  expect(fs.readFileSync(at('target/disks/vm')).equals(fs.readFileSync(at('data/disks/vm')))).toBe(true);
+  expect(fs.statSync(at('target/disks/vm')).blocks * 512).toBeLessThan(MIB / 4);
+});
+
+it('leaves no part of a file whose download fails', () => {
+  survey();
+  writeSparse('sh', '-c', 'echo part; exit 1');
+  expect(fs.readdirSync(at('target/disks'))).toEqual([]);
+});
+
+it.each(['/../data/disks/vm', '/soft/disks/vm', '/../target/../data/disks/vm'])(
+  'does not follow %s',
+  (path) => {
+    fs.symlinkSync('../data', at('target/soft'));
+    fs.writeFileSync(at('list'), `1 1 ${hexOf(path)}\n`);
+    writeSparse('echo');
+    expect(fs.statSync(at('data/disks/vm')).size).toBe(4 * MIB + 1);
+  },
+);
+
+it('chooses the files below the paths of a restore, those with the most holes first', () => {
+  const paths = ['/a/small', '/a/large', '/ab', '/c'];
+  const text = paths.map((path, index) => `${String(index)} 9 ${hexOf(path)}\n`).join('');
+  const chosen = parseSparseFiles(`${text}nonsense\n`, ['/a', '/c']).map(({ hexPath }) => hexPath);
+  expect(chosen).toEqual(['/c', '/a/large', '/a/small'].map(hexOf));
+});

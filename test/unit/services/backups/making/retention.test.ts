@@ -1,0 +1,213 @@
+/** Which backups expire. Each run is named by its day in March; a row says which backups the repository has, and which of them stay. */
+import { describe, expect, it } from 'vitest';
+import type { Backup } from '../../../../../src/services/backups/format.js';
+import {
+  dropsOf,
+  expiredBackups,
+  type ScheduledVolume,
+} from '../../../../../src/services/backups/making/retention.js';
+import { parseSchedule } from '../../../../../src/lib/time-schedule.js';
+import type { VolumeRecord } from '../../../../../src/cluster/state/records.js';
+import { stub } from '../../../../support/stub.js';
+
+const MIB = 2 ** 20;
+const FAILED = { isOfFailedRun: true } as const;
+/** Only the description is left. */
+const EMPTY = { sizeBytes: 236, fileCount: 1 };
+
+const timeOf = (day: number) => new Date(Date.UTC(2026, 2, day)).toISOString();
+
+function volume(name: string, day: number, fields: Partial<Backup> = {}): Backup {
+  return {
+    type: 'volume',
+    name,
+    id: `${name}${String(day)}`,
+    lineage: name,
+    source: name,
+    run: String(day),
+    kind: 'schedule',
+    periods: ['daily'],
+    sequence: day,
+    due: timeOf(day),
+    time: timeOf(day),
+    sizeBytes: MIB,
+    fileCount: 10,
+    addedBytes: 0,
+    ...fields,
+  };
+}
+
+const db = (day: number, fields: Partial<Backup> = {}) => volume('db', day, fields);
+const cache = (day: number) => volume('cache', day);
+const files = (day: number, fields: Partial<Backup> = {}) =>
+  volume('shop', day, { type: 'project', lineage: 'db', source: 'db', periods: undefined, ...fields });
+
+function scheduled(name: string, text: string, releasedUpTo = 0): ScheduledVolume {
+  const record = stub<VolumeRecord>({ id: name, lineage: undefined });
+  return { volume: record, schedule: parseSchedule(text)!, releasedUpTo };
+}
+
+/** The run of the last backup in the list has just ended. */
+function staying(all: readonly Backup[], ...volumes: ScheduledVolume[]): string {
+  const id = all.at(-1)!.run;
+  const expired = expiredBackups(all, volumes, { id, hasReplaced: ({ run }) => run === `${id}-interrupted` });
+  return all.flatMap((one) => (expired.includes(one) ? [] : one.id)).join(' ');
+}
+
+type Row = readonly [title: string, schedule: string, all: readonly Backup[], stay: string];
+
+function check(_title: string, schedule: string, all: readonly Backup[], stay: string): void {
+  expect(staying(all, scheduled('db', schedule))).toBe(stay);
+}
+
+describe('the backups of a volume', () => {
+  const both = { periods: ['daily', 'weekly'] };
+  it.each<Row>([
+    ['the only one', 'daily:1', [db(1)], 'db1'],
+    ['as many as the schedule says', 'daily:2', [db(1), db(2), db(3), db(4)], 'db3 db4'],
+    ['one that another period keeps', 'daily:1,weekly:1', [db(2, both), db(3), db(4)], 'db2 db4'],
+    ['one of a period that the schedule has lost', 'daily:1', [db(2, both), db(3), db(4)], 'db2 db4'],
+    ['all, once the schedule has ended', 'none', [db(1), db(2)], 'db1 db2'],
+    ['a manual one', 'daily:1', [db(1, { kind: 'manual' }), db(2), db(3)], 'db1 db3'],
+    ['one of the original of a restored volume', 'daily:1', [db(1, { source: 'old' }), db(2)], 'db1 db2'],
+    ['one of another series', 'daily:1', [db(1, { lineage: 'old' }), db(2)], 'db1 db2'],
+    ['those of another volume', 'daily:1', [cache(1), cache(2), db(3)], 'cache1 cache2 db3'],
+    ['the highest number, whatever the times', 'daily:1', [db(1, { sequence: 9 }), db(2)], 'db1'],
+    ['the later one of a day', 'daily:2', [db(1), db(2), db(3, { due: timeOf(2) })], 'db1 db3'],
+    [
+      'an interrupted one that was not made again',
+      'none',
+      [db(1, { run: '2-interrupted' }), cache(2)],
+      'db1 cache2',
+    ],
+    ['none of an interrupted attempt', 'daily:2', [db(1), db(2, { run: '3-interrupted' }), db(3)], 'db1 db3'],
+    [
+      'complete ones beside failed runs',
+      'daily:2',
+      [db(1), db(2, FAILED), db(3, FAILED), db(4)],
+      'db1 db3 db4',
+    ],
+    [
+      'a complete one of the day of a failed run',
+      'daily:2',
+      [db(1), db(2, { ...FAILED, due: timeOf(1) }), db(3)],
+      'db1 db2 db3',
+    ],
+    [
+      'no failed run that was repeated',
+      'daily:2',
+      [db(1), db(2, FAILED), db(3, { due: timeOf(2) })],
+      'db1 db3',
+    ],
+  ])('stay: %s', check);
+});
+
+describe('a sharp drop', () => {
+  const emptied = [db(1), db(2), db(3, EMPTY), db(4, EMPTY), db(5, EMPTY)];
+  it.each<Row>([
+    ['in an emptied volume', 'daily:1', emptied, 'db2 db3 db5'],
+    ['in a tiny volume', 'daily:1', [db(1, { sizeBytes: 270, fileCount: 2 }), db(2, EMPTY)], 'db1 db2'],
+    [
+      'before a retry on the same day',
+      'daily:1',
+      [db(1, FAILED), db(2, { ...EMPTY, due: timeOf(1) })],
+      'db1 db2',
+    ],
+    [
+      'that is complete, if a failed run follows it',
+      'daily:1',
+      [db(1), db(2, FAILED), db(3, EMPTY)],
+      'db1 db2 db3',
+    ],
+    [
+      'of each drop',
+      'daily:1',
+      [1, 3, 5].flatMap((day) => [db(day), db(day + 1, EMPTY)]),
+      'db1 db2 db3 db4 db5 db6',
+    ],
+    ['after an interrupted attempt', 'daily:1', [db(1, { run: '2-interrupted' }), db(2, EMPTY)], 'db1 db2'],
+  ])('keeps the last backup %s', check);
+
+  it('is reported until the user releases it, and a later one counts again', () => {
+    const dropped = (all: readonly Backup[], releasedUpTo: number) =>
+      dropsOf(all, scheduled('db', 'daily:1', releasedUpTo)).map(({ before }) => before.id);
+    expect([dropped(emptied, 2), dropped(emptied, 3)]).toEqual([['db2'], []]);
+    expect(staying(emptied, scheduled('db', 'daily:1', 3))).toBe('db5');
+    expect(dropped([...emptied, db(6), db(7, EMPTY)], 3)).toEqual(['db6']);
+  });
+});
+
+describe('the files of a project', () => {
+  const fewer = { fileCount: 9 };
+  it.each<Row>([
+    [
+      'go with their run',
+      'daily:2',
+      [db(1), files(1), db(2), files(2), db(3), files(3)],
+      'db2 shop2 db3 shop3',
+    ],
+    [
+      'of an earlier version go too',
+      'daily:1',
+      [db(1), files(1, { source: undefined }), db(2), files(2)],
+      'db2 shop2',
+    ],
+    ['stay while the project is down', 'daily:1', [db(1), files(1), db(2)], 'shop1 db2'],
+    ['go once it runs again', 'daily:1', [files(1), db(2), db(3), files(3)], 'db3 shop3'],
+    [
+      'stay while none are found',
+      'daily:1',
+      [files(1), db(2), files(2, EMPTY), db(3), files(3, EMPTY)],
+      'shop1 db3 shop3',
+    ],
+    [
+      'stay once if later ones are fewer',
+      'daily:1',
+      [files(1), files(2), db(3), files(3, fewer)],
+      'shop2 db3 shop3',
+    ],
+    [
+      'stay if later ones are cut short',
+      'daily:1',
+      [files(1), db(2), files(2, { sizeBytes: 900 })],
+      'shop1 db2 shop2',
+    ],
+    [
+      'stay if the volume joins another project',
+      'daily:1',
+      [files(1), db(2), files(2, { name: 'blog' })],
+      'shop1 db2 shop2',
+    ],
+    [
+      'stay if only another project has as many since',
+      'daily:1',
+      [files(1), files(2, { name: 'blog' }), db(3), files(3, fewer)],
+      'shop1 shop2 db3 shop3',
+    ],
+    [
+      'of a manual backup stay',
+      'daily:1',
+      [files(1, { kind: 'manual' }), db(2), files(2)],
+      'shop1 db2 shop2',
+    ],
+    [
+      'of another cluster stay',
+      'daily:1',
+      [files(1, { source: 'other' }), db(2), files(2)],
+      'shop1 db2 shop2',
+    ],
+    [
+      'stay with the backup before a drop',
+      'daily:1',
+      [db(1), files(1), db(2, EMPTY), files(2)],
+      'db1 shop1 db2 shop2',
+    ],
+  ])('%s', check);
+
+  it('stay, like the database, when the backup of the cache from the same run expires', () => {
+    const all = [1, 2, 3].flatMap((day) => [db(day), cache(day), files(day)]);
+    const stay = 'db1 shop1 db2 shop2 db3 cache3 shop3';
+    expect(staying(all, scheduled('db', 'daily:30'), scheduled('cache', 'daily:1'))).toBe(stay);
+    expect(staying(all, scheduled('cache', 'daily:1'))).toBe(stay);
+  });
+});

@@ -1,0 +1,63 @@
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { BootHold } from '../../../../src/services/failover/takeover/boot-hold.js';
+
+const list = { dataRoot: '/var/lib/docker', engineRun: 'first', projects: ['shop', 'container.web'] };
+let root: string;
+let hold: BootHold;
+
+const fileOf = (id: string) => join(root, list.dataRoot, 'containers', id, 'config.v2.json');
+const read = (id: string) => JSON.parse(readFileSync(fileOf(id), 'utf8')) as object;
+
+function write(ID: string, project: string, more: object = {}): object {
+  // A label must not be taken for the flag, and its letters have several bytes.
+  const Labels = { 'com.docker.compose.project': project, note: 'größe "HasBeenStartedBefore":true' };
+  const State = { StartedAt: '2026-01-01T00:00:00Z' };
+  const config = { ID, Name: `/${ID}`, State, Config: { Labels }, HasBeenStartedBefore: true, ...more };
+  mkdirSync(dirname(fileOf(ID)), { recursive: true });
+  writeFileSync(fileOf(ID), JSON.stringify(config));
+  return config;
+}
+
+beforeEach(async () => {
+  root = mkdtempSync(join(tmpdir(), 'hold-'));
+  hold = new BootHold((hostPath) => join(root, hostPath));
+  await hold.save(list);
+});
+
+afterEach(() => {
+  rmSync(root, { recursive: true });
+});
+
+it('clears one flag of the listed containers, and finds them again', async () => {
+  const before = [write('db', 'shop'), write('web', ''), write('other', 'blog'), write('shop', '')];
+  write('new', 'shop', { HasBeenStartedBefore: false, State: { StartedAt: '0001-01-01T00:00:00Z' } });
+  await hold.hold('second');
+  const cleared = before.slice(0, 2).map((config) => ({ ...config, HasBeenStartedBefore: null }));
+  expect(['db', 'web', 'other', 'shop'].map(read)).toEqual([...cleared, ...before.slice(2)]);
+  expect(await hold.held(list, 'shop')).toEqual([{ id: 'db', isManuallyStopped: false }]);
+});
+
+it('changes nothing if only the plugin has restarted', async () => {
+  const before = write('db', 'shop');
+  await hold.hold('first');
+  expect(read('db')).toEqual(before);
+});
+
+it('skips a container whose file is damaged or missing', async () => {
+  for (const id of ['a', 'b', 'c']) write(id, 'shop');
+  writeFileSync(fileOf('a'), '{');
+  rmSync(fileOf('b'));
+  await hold.hold('second');
+  expect(read('c')).toMatchObject({ HasBeenStartedBefore: null });
+});
+
+it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }])(
+  'reports a list with %j as damaged',
+  async (damage) => {
+    writeFileSync(join(root, '/var/lib/openebs/boot-hold.json'), JSON.stringify({ ...list, ...damage }));
+    await expect(hold.read()).rejects.toThrow('is damaged');
+  },
+);

@@ -1,0 +1,116 @@
+/** What a host writes into the record of its container `web` while its disk fails. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { OwnEvents } from '../../../../src/docker/own-events.js';
+import { AppError } from '../../../../src/errors.js';
+import { ReceivedParcels } from '../../../../src/services/failover/parcels.js';
+import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
+import { Protection } from '../../../../src/services/failover/protection/protection.js';
+import { FailoverRecords } from '../../../../src/services/failover/records.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
+
+const NAME = 'container.web';
+const COVER = { standby: 'two', version: '0123456789abcdef' };
+const SPEC = { Image: 'image', Labels: { 'openebs.failover': 'true' } };
+const DEAD = new AppError('unavailable', 'the disk fails');
+
+async function openHost() {
+  const [state, engine, stopping] = [createMemoryState(), new FakeProjectEngine(), new AbortController()];
+  const directory = mkdtempSync(join(tmpdir(), 'protection-'));
+  const file = join(directory, 'cache.json');
+  const cache = await openRecordCache({ state, prefixes: [keys.failovers], file, log: ctx.log });
+  onTestFinished(async () => {
+    stopping.abort();
+    await cache.close();
+    await state.close();
+    rmSync(directory, { recursive: true, maxRetries: 3 });
+  });
+  engine.images.set('image', {});
+  await engine.create(ctx, 'containers', 'web', SPEC);
+  await engine.start(ctx, 'web');
+  const failovers = new FailoverRecords(state, cache);
+  const observed = { node: 'one', containers: [engine.containers.get('web')!.id] };
+  const lists = { running: ['web'], problems: [], volumes: [], namesakes: [] };
+  const record = { schema: 1, name: NAME, node: 'one', number: 0, observed, ...COVER, ...lists } as const;
+  await failovers.change(ctx, NAME, () => record);
+  const testDisks = vi.fn<() => Promise<void>>().mockRejectedValue(DEAD);
+  const deps = stub<ProtectionDeps>({
+    node: 'one',
+    engine,
+    failovers,
+    sharesEngine: true,
+    disks: stub<ProtectionDeps['disks']>({ require: testDisks }),
+    events: new OwnEvents(),
+    isSettled: () => true,
+    etcdHosts: () => [],
+    parcels: new ReceivedParcels(join(directory, 'standby')),
+    link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
+    liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: () => 0 }),
+    operations: stub<ProtectionDeps['operations']>({ list: () => Promise.resolve([]) }),
+    records: stub<ProtectionDeps['records']>({
+      nodeName: (id) => id,
+      nodes: () => [],
+      isOfCluster: () => true,
+    }),
+    standbyEngine: stub<ProtectionDeps['standbyEngine']>({ usedMemoryBytes: () => Promise.resolve(0) }),
+  });
+  const protection = new Protection({ ...ctx, signal: stopping.signal }, deps);
+  const refusals = () => testDisks.mock.settledResults.filter(({ type }) => type === 'rejected').length;
+  /** The second round begins only when the first one has ended. */
+  const checkTwice = async () => {
+    for (const count of [1, 2]) {
+      protection.check(NAME);
+      await expect.poll(refusals).toBeGreaterThanOrEqual(count);
+    }
+  };
+  const repairDisk = () => {
+    testDisks.mockResolvedValue();
+    protection.check(NAME);
+  };
+  return { checkTwice, engine, protection, record, repairDisk, testDisks, now: () => failovers.get(NAME) };
+}
+
+it.each<[string, (engine: FakeProjectEngine) => unknown, object | null]>([
+  ['has ended', (engine) => engine.stop(ctx, 'web'), { running: [] }],
+  ['is gone', (engine) => engine.containers.delete('web'), null],
+])('records that the container %s only when the disk works', async (_, harm, expected) => {
+  const { checkTwice, engine, now, record, repairDisk } = await openHost();
+  await harm(engine);
+  await checkTwice();
+  expect(now()).toMatchObject(record);
+  repairDisk();
+  await eventually(() => {
+    expect(now()).toEqual(expected && expect.objectContaining(expected));
+  });
+});
+
+it('keeps the standby if the disk dies during the search for one, and hides the image', async () => {
+  const { checkTwice, engine, now, record, repairDisk, testDisks } = await openHost();
+  testDisks.mockResolvedValueOnce();
+  engine.images.clear();
+  await checkTwice();
+  expect(now()).toMatchObject(record);
+  repairDisk();
+  await eventually(() => {
+    expect(now()).toMatchObject({ standby: null, problems: [expect.stringContaining('was removed')] });
+  });
+});
+
+it('withdraws the older version when it finds a new container', async () => {
+  const { engine, now, protection } = await openHost();
+  engine.containers.clear();
+  await engine.create(ctx, 'containers', 'web', SPEC);
+  await engine.start(ctx, 'web');
+  protection.check(NAME);
+  await eventually(() => {
+    expect(now()).toMatchObject({ version: null });
+  });
+});

@@ -1,0 +1,269 @@
+/** The container `web` runs on `one`. The other hosts judge its needs with the real code, and engines in memory. */
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { beforeEach, describe, expect, it } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
+import { digestOf, isReplaceable } from '../../../../src/services/failover/archives.js';
+import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/protection/choice.js';
+import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
+import { readComposeFiles } from '../../../../src/services/failover/protection/files.js';
+import { obstaclesTo } from '../../../../src/services/failover/protection/fitness.js';
+import { assess } from '../../../../src/services/failover/protection/needs.js';
+import {
+  isInterrupted,
+  observe,
+  type Observed,
+} from '../../../../src/services/failover/protection/observation.js';
+import type { Cover } from '../../../../src/services/failover/protection/record-changes.js';
+import { checkRoute } from '../../../../src/services/failover/protection/routes.js';
+import type { JsonObject } from '../../../../src/lib/json.js';
+import { writeTar } from '../../../../src/lib/tar.js';
+import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+const NODES = ['one', 'two', 'three'] as const;
+const NAME = 'container.web';
+const VERSION = '0123456789abcdef';
+/** These stand for the content of a path. */
+const [LARGE, SOCKET] = ['more than 1 MiB', 'a socket'];
+
+class Host {
+  readonly engine = new FakeProjectEngine();
+  readonly files = new Map<string, string>();
+  readonly parcels: string[] = [];
+  info: JsonObject = { NCPU: 4, Runtimes: { runc: {} }, Plugins: { Log: ['local'] } };
+  former: Record<string, string> = {};
+  mounted: string[] = [];
+  isAway = false;
+  isDrained = false;
+  isFull = false;
+  diskProblem: string | null = null;
+  copies = 0;
+}
+
+let hosts: Record<string, Host>;
+let one: Host;
+let two: Host;
+let three: Host;
+let etcdHosts: readonly string[];
+let failedCopies: Map<string, FailedCopy>;
+
+function filesOf(own: string): ProtectionDeps['hosts'] {
+  return stub<ProtectionDeps['hosts']>({
+    engineOf: (node) => hosts[node]!.engine,
+    architectureOf: () => Promise.resolve('amd64'),
+    kindOf: (_ctx, node, path) => Promise.resolve(hosts[node]!.files.has(path) ? 'file' : 'missing'),
+    pack: (_ctx, path) => {
+      const content = hosts[own]!.files.get(path)!;
+      const entries = content === SOCKET ? [] : [{ name: 'file', content }];
+      return Promise.resolve(content === LARGE ? null : writeTar(entries));
+    },
+    copyImage: (_ctx, { id, node }) => {
+      const host = hosts[node]!;
+      host.copies += 1;
+      if (host.isFull) return Promise.reject(new AppError('conflict', `${node} has no space left`));
+      host.engine.images.set(id, {});
+      return Promise.resolve(id);
+    },
+  });
+}
+
+const link = stub<ProtectionDeps['link']>({
+  request: async (caller, node, route, input) => {
+    const obstacles = await obstaclesTo(caller, depsOf(node), checkRoute.input.parse(input));
+    return route.output.parse({ obstacles, isInDoubt: false, missingDirectories: [], versions: [] });
+  },
+  stream: async (_ctx, node, _route, { body }) => {
+    hosts[node]!.parcels.push(await text(body));
+    return Readable.from([]);
+  },
+});
+
+function depsOf(node: string): ProtectionDeps {
+  return stub<ProtectionDeps>({
+    node,
+    link,
+    engine: hosts[node]!.engine,
+    hosts: filesOf(node),
+    sharesEngine: true,
+    disks: stub<ProtectionDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
+    isSettled: () => true,
+    etcdHosts: () => etcdHosts,
+    freeMemoryBytes: () => 2 ** 30,
+    scheduling: stub<ProtectionDeps['scheduling']>({}),
+    parcels: stub<ProtectionDeps['parcels']>({ formerFiles: () => Promise.resolve(hosts[node]!.former) }),
+    failovers: stub<ProtectionDeps['failovers']>({ all: () => [] }),
+    liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
+    records: stub<ProtectionDeps['records']>({
+      nodeName: (id) => id,
+      nodes: () => [...NODES],
+      isDrained: (other) => hosts[other]!.isDrained,
+    }),
+    standbyEngine: stub<ProtectionDeps['standbyEngine']>({
+      info: () => Promise.resolve(hosts[node]!.info),
+      mountedPaths: () => Promise.resolve(hosts[node]!.mounted),
+      localVolumes: () => Promise.resolve([]),
+      plugins: () => Promise.resolve([]),
+      usedMemoryBytes: () => Promise.resolve(0),
+    }),
+  });
+}
+
+/** Starts the container with these settings, and looks for its standby. */
+async function coverOf(HostConfig: JsonObject = {}, before: Partial<Cover> = {}): Promise<Cover> {
+  const deps = depsOf('one');
+  const Labels = { 'openebs.failover': 'true', 'openebs.constraint': 'node==three' };
+  one.engine.containers.clear();
+  await one.engine.create(ctx, 'containers', 'web', {
+    Image: 'image',
+    Env: ['PASSWORD=secret'],
+    Labels,
+    HostConfig,
+  });
+  await one.engine.start(ctx, 'web');
+  const observed = (await observe(ctx, deps, NAME))!;
+  const assessment = await assess(ctx, deps, observed, await readComposeFiles(ctx, deps, observed));
+  const record = stub<FailoverRecord>({ name: NAME, standby: null, version: null, ...before });
+  const search = { record, assessment, last: null, promisedBytes: () => 0, failedCopies };
+  return (await chooseStandby(ctx, deps, search)).cover;
+}
+
+beforeEach(() => {
+  [one, two, three] = [new Host(), new Host(), new Host()];
+  hosts = { one, two, three };
+  etcdHosts = NODES;
+  failedCopies = new Map();
+  // A constraint from the image does not count: the scheduler of this test would throw.
+  one.engine.images.set('image', { 'openebs.constraint': 'node==three' });
+});
+
+describe('the choice of a standby', () => {
+  it('sends the secrets only to the host that it chooses, and keeps that host', async () => {
+    expect(await coverOf({}, { standby: 'two' })).toMatchObject({ standby: 'two', problems: [] });
+    expect([two.parcels, three.parcels]).toEqual([[expect.stringContaining('PASSWORD=secret')], []]);
+  });
+
+  it('replaces a standby that is unavailable, or keeps it if no other host fits', async () => {
+    const before = { standby: 'two', version: VERSION };
+    [two.isAway, etcdHosts] = [true, []];
+    expect(await coverOf({}, before)).toMatchObject({ standby: 'three', problems: [] });
+    expect(await coverOf({ Runtime: 'runsc' }, before)).toEqual({
+      ...before,
+      problems: ['host two is unavailable', expect.stringContaining('host three lacks the runtime runsc')],
+    });
+  });
+
+  it('replaces a standby whose disk fails', async () => {
+    two.diskProblem = 'the disk of /var/lib/openebs has become read-only';
+    expect(await coverOf({}, { standby: 'two', version: VERSION })).toMatchObject({ standby: 'three' });
+  });
+
+  it('accepts a host with several networks of one name, unless containers use two of them', async () => {
+    for (const { engine } of [one, two, two])
+      await engine.create(ctx, 'networks', 'proxy', { Driver: 'bridge' });
+    two.engine.images.set('other', {});
+    for (const [index, { Id }] of [...two.engine.networks.values()].entries()) {
+      expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'two' });
+      const NetworkingConfig = { EndpointsConfig: { proxy: { NetworkID: Id } } };
+      await two.engine.create(ctx, 'containers', `user${String(index)}`, {
+        Image: 'other',
+        NetworkingConfig,
+      });
+    }
+    expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'three' });
+  });
+
+  it('replaces a standby that is drained', async () => {
+    two.isDrained = true;
+    expect(await coverOf({}, { standby: 'two', version: VERSION })).toMatchObject({ standby: 'three' });
+  });
+
+  it('does not repeat a copy at once that an engine has refused', async () => {
+    two.isFull = three.isFull = true;
+    const problems = ['three has no space left', 'two has no space left'];
+    expect([await coverOf(), await coverOf()]).toMatchObject([{ problems }, { problems }]);
+    expect([two.copies, three.copies]).toEqual([1, 1]);
+  });
+
+  it('says when etcd would not survive the host', async () => {
+    three.isAway = true;
+    expect(await coverOf()).toMatchObject({
+      standby: 'two',
+      problems: ['etcd would stop together with host one: bring host three back'],
+    });
+    etcdHosts = ['one'];
+    expect((await coverOf()).problems).toEqual([expect.stringContaining('needs three hosts')]);
+    etcdHosts = ['two'];
+    expect((await coverOf()).problems).toEqual([]);
+  });
+
+  it.each<[string, JsonObject]>([
+    ['lacks the log driver loki', { LogConfig: { Type: 'loki' } }],
+    ['has fewer processors than the limit of 8', { NanoCpus: 8e9 }],
+    ['has less free memory than the 2.0 GiB', { MemoryReservation: 2 ** 31 }],
+    ['lacks /dev/nvidiactl', { DeviceRequests: [{ Count: -1 }] }],
+    ['lacks /dev/ttyUSB0', { Devices: [{ PathOnHost: '/dev/ttyUSB0' }] }],
+    ['uses /dev/sdb, which has other data on another host', { Devices: [{ PathOnHost: '/dev/sdb' }] }],
+    ['/srv/socket, which is a socket', { Binds: ['/srv/socket:/socket:ro'] }],
+    ['/srv/gone, which no longer exists', { Binds: ['/srv/gone:/gone:ro'] }],
+    ['volume share is a network share', { Binds: ['share:/share'] }],
+    ['has a different /srv/media', { Binds: ['/srv/media:/media:ro'] }],
+  ])('finds none, and says: %s', async (problem, settings) => {
+    for (const device of ['/dev/nvidiactl', '/dev/ttyUSB0']) one.files.set(device, '');
+    for (const { files } of [one, two, three]) files.set('/dev/sdb', '').set('/srv/media', '');
+    one.engine.volumes.set('share', { Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
+    one.files.set('/srv/media', LARGE).set('/srv/socket', SOCKET);
+    const { standby, problems } = await coverOf(settings);
+    expect([standby, problems[0], two.parcels, three.parcels]).toEqual([
+      null,
+      expect.stringContaining(problem),
+      [],
+      [],
+    ]);
+  });
+
+  it('accepts an older file only if the project has left it there, and no container uses it', async () => {
+    const Binds = ['/srv/conf:/conf:ro'];
+    const older = writeTar([{ name: 'file', content: 'older' }]);
+    for (const host of [one, two, three]) host.files.set('/srv/conf', host === one ? 'newer' : 'older');
+    two.former = { '/srv/conf': digestOf(older) };
+    expect(await coverOf({ Binds })).toMatchObject({ standby: 'two' });
+    two.mounted = ['/srv/conf'];
+    expect(await coverOf({ Binds })).toMatchObject({ standby: null });
+    expect(isReplaceable(older, digestOf(older), ['renamed'])).toBe(false);
+  });
+
+  it('leaves each host its own system files, socket of Docker and large files', async () => {
+    for (const [node, { files }] of Object.entries(hosts))
+      files.set('/etc/passwd', node).set('/run/docker.sock', SOCKET).set('/srv/media', LARGE);
+    const Binds = ['/etc/passwd:/etc/passwd:ro', '/run/docker.sock:/docker.sock', '/srv/media:/media:ro'];
+    expect(await coverOf({ Binds, Runtime: 'runc' })).toMatchObject({ standby: 'three', problems: [] });
+    expect(JSON.parse(three.parcels[0]!)).toMatchObject({ files: [] });
+  });
+});
+
+describe('a container that has stopped', () => {
+  const backup = { kind: 'backup', subject: 'data', volumes: [{ name: 'data', id: '1' }], node: 'two' };
+
+  it.each<[string, Partial<OperationRecord>[], boolean]>([
+    ['a backup of its volume', [backup], true],
+    ['a snapshot of its project', [{ kind: 'project snapshot', subject: 'shop' }], true],
+    ['a move of its project', [backup, { kind: 'project move', subject: 'shop' }], false],
+    ['the backup of a lost host', [{ ...backup, node: 'three' }], false],
+    ['a backup of another volume', [{ ...backup, volumes: [] }], false],
+  ])('during %s', async (_name, running, shouldRun) => {
+    three.isAway = true;
+    const all = running.map((fields) =>
+      stub<OperationRecord>({ state: 'running', node: 'one', volumes: [], ...fields }),
+    );
+    const operations = stub<ProtectionDeps['operations']>({ list: () => Promise.resolve(all) });
+    const observed = stub<Observed>({
+      name: 'shop',
+      volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],
+    });
+    expect(await isInterrupted(ctx, { ...depsOf('one'), operations }, observed)).toBe(shouldRun);
+  });
+});

@@ -1,0 +1,696 @@
+/** Three hosts with engines in memory. The container `web` runs on `one`, and `two` is its standby. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { decodeStateBackup, encodeStateBackup } from '../../../../src/cluster/state-backup/format.js';
+import type { EngineInfo } from '../../../../src/docker/about-engine.js';
+import { OwnEvents } from '../../../../src/docker/own-events.js';
+import { AppError } from '../../../../src/errors.js';
+import { ReceivedParcels } from '../../../../src/services/failover/parcels.js';
+import { FailoverRecords } from '../../../../src/services/failover/records.js';
+import { MOST_TRIES } from '../../../../src/services/failover/takeover/arrivals.js';
+import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
+import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
+import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
+import { MOST_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
+import { writeTar } from '../../../../src/lib/tar.js';
+import { saveContainer } from '../../../../src/services/projects/saved-container.js';
+import { type FailoverRecord, failoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
+import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { State } from '../../../../src/cluster/state/state.js';
+import { Liveness } from '../../../../src/volumes/records/liveness.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
+
+const VERSION = '0123456789abcdef';
+/** Many polls: time enough for what must not happen. */
+const quiet = () => delay(150);
+
+let state: State;
+let directory: string;
+let one: Host;
+let two: Host;
+let three: Host;
+
+const put = (key: string, value: string) => state.transact(ctx, { if: [], then: [{ put: key, value }] });
+const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key }] });
+
+function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['records'] {
+  const recordOf = ({ diskFailingMs, node }: Host) =>
+    stub<NodeRecord>({
+      id: node,
+      problems: { since: '', volumes: {}, ...(diskFailingMs > 0 && { disk: 'fails' }) },
+    });
+  return stub<TakeoverDeps['records']>({
+    nodeName: (id) => id,
+    nodeRecords: () => [one, two, three].map(recordOf),
+    readableVolume: () => null,
+    fetch: () => Promise.resolve(null),
+    ...more,
+  });
+}
+
+class Host {
+  readonly node: string;
+  readonly engine = new FakeProjectEngine();
+  readonly parcels: ReceivedParcels;
+  list: HoldList | null = null;
+  /** For how long its disk has failed. */
+  diskFailingMs = 0;
+  readonly pace = { pollMs: 4, slotMs: Infinity };
+  deps!: TakeoverDeps;
+  takeovers!: Takeovers;
+  #boots = 0;
+  #stop = () => Promise.resolve();
+
+  constructor(node: string) {
+    this.node = node;
+    this.parcels = new ReceivedParcels(join(directory, node));
+    this.engine.images.set('image', {});
+  }
+
+  async boot(more: Partial<TakeoverDeps> = {}): Promise<void> {
+    const { engine, node, parcels } = this;
+    const run = String(++this.#boots);
+    const prefixes = [keys.failovers, keys.failoverPauses, keys.projectEvictions];
+    const cache = await openRecordCache({
+      state,
+      prefixes,
+      file: join(directory, `${node}.json`),
+      log: ctx.log,
+    });
+    const liveness = new Liveness(state);
+    const stopping = new AbortController();
+    const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
+    this.deps = stub<TakeoverDeps>({
+      cache,
+      engine,
+      liveness,
+      node,
+      parcels,
+      state,
+      events: new OwnEvents(),
+      duplicate: { host: null, isChecked: true },
+      failoverAfterMs: 1,
+      failoverPauseMs: 60_000,
+      failovers: new FailoverRecords(state, cache),
+      records: recordsWith({}),
+      disks: {
+        failingMs: () => this.diskFailingMs,
+        problem: () => (this.diskFailingMs > 0 ? 'the disk fails' : null),
+        require: () => Promise.resolve(),
+      },
+      bootHold: {
+        read: () => Promise.resolve(this.list),
+        save: (list) => Promise.resolve(void (this.list = list)),
+        held: () => Promise.resolve(held()),
+      },
+      engineInfo: () => Promise.resolve(stub<EngineInfo>({ dataRoot: '/var/lib/docker' })),
+      engineRun: () => run,
+      isCutOffFromTarget: () => Promise.resolve(false),
+      sharesEngine: true,
+      heartbeatMs: 3_600_000,
+      ...more,
+    });
+    this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, this.pace);
+    this.#stop = async () => {
+      stopping.abort();
+      liveness.close();
+      await cache.close();
+    };
+  }
+
+  async start(more: Partial<TakeoverDeps> = {}): Promise<void> {
+    await put(keys.alive(this.node), '{}');
+    await this.boot(more);
+  }
+
+  async fail(): Promise<void> {
+    await this.#stop();
+    for (const container of this.engine.containers.values()) container.isRunning = false;
+    await drop(keys.alive(this.node));
+  }
+
+  runs(name = 'web'): boolean {
+    return this.engine.containers.get(name)?.isRunning === true;
+  }
+}
+
+async function protect(
+  container: string,
+  more: Partial<FailoverRecord> = {},
+  spec: object = {},
+): Promise<void> {
+  const name = `container.${container}`;
+  await one.engine.create(ctx, 'containers', container, { Image: 'image', ...spec });
+  await one.engine.start(ctx, container);
+  const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
+  const source = { directory: '', files: [], envFiles: [] };
+  const deployment = { source, files: [], services: null, volumes: [], images: [] };
+  const parcel = { project: name, containers, networks: [], volumes: [], deployment };
+  await two.parcels.save({ name, version: VERSION, parcel, tags: [], files: [] });
+  const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
+  const observed = { node: 'one', containers: containers.map(({ id }) => id) };
+  const lists = { observed, problems: [], volumes: ['data'], namesakes: [] };
+  await put(keys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
+  await eventually(() => {
+    expect(one.list?.projects).toContain(name);
+  });
+}
+
+const record = async () => (await three.deps.failovers.fetch(ctx, 'container.web'))!;
+
+const untilRunsOn = (host: Host) =>
+  eventually(async () => {
+    const { arrival, node } = await record();
+    expect([host.runs(), node, arrival]).toEqual([true, host.node, undefined]);
+  });
+
+const untilArrival = (fields: object) =>
+  eventually(async () => {
+    expect((await record()).arrival).toMatchObject(fields);
+  });
+
+/** Makes each start on a host fail, until the returned spy is restored. */
+const failStarts = (host: Host, message: string) =>
+  vi.spyOn(host.engine, 'start').mockRejectedValue(new AppError('internal', message));
+
+beforeEach(async () => {
+  state = createMemoryState();
+  directory = mkdtempSync(join(tmpdir(), 'takeovers-'));
+  [one, two, three] = [new Host('one'), new Host('two'), new Host('three')];
+  for (const host of [one, two, three]) await host.start();
+});
+
+afterEach(async () => {
+  for (const host of [one, two, three]) await host.fail();
+  await state.close();
+  rmSync(directory, { recursive: true, maxRetries: 3 });
+});
+
+describe('the decision', () => {
+  it('trap 4: is made once, also by two processes of the standby, and no other host starts anything', async () => {
+    await protect('web');
+    const twin = new Host('two');
+    await twin.boot({ engine: two.engine });
+    await one.fail();
+    await untilRunsOn(two);
+    await twin.fail();
+    expect([(await record()).number, three.engine.changes]).toEqual([1, []]);
+  });
+
+  it('trap 5: waits for FAILOVER_AFTER', async () => {
+    await two.fail();
+    await two.start({ failoverAfterMs: 3_600_000 });
+    await protect('web');
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('is not made on an outdated view of the heartbeats', async () => {
+    await two.fail();
+    await two.start({ liveness: stub<Liveness>({ unavailableMs: (node) => (node === 'one' ? 1e9 : 0) }) });
+    await protect('web');
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it.each([{ version: null }, { running: [] }])('is not made with %j', async (fields) => {
+    await protect('web', fields);
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('is not made by a standby that has lost the parcel', async () => {
+    await protect('web');
+    await two.parcels.delete({ name: 'container.web', version: VERSION });
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('waits for the end of a pause', async () => {
+    await protect('web');
+    await one.takeovers.close();
+    await one.fail();
+    await quiet();
+    await one.takeovers.close();
+    expect((await record()).node).toBe('one');
+    await drop(keys.failoverPause('one'));
+    await untilRunsOn(two);
+  });
+});
+
+describe('a host with a project in Ceph', () => {
+  const volume = stub<VolumeRecord>({
+    id: 'id',
+    replicas: [stub<VolumeRecord['replicas'][0]>({ node: null, pool: 'ceph' })],
+  });
+  const attachment = stub<AttachmentRecord>({ node: 'one' });
+
+  /** Returns the spy on the handover of its volume. */
+  async function useCeph(isCutOffFromPool: TakeoverDeps['isCutOffFromPool']) {
+    const handOver = vi.fn(() => Promise.resolve(true));
+    const records = recordsWith({
+      readableVolume: () => volume,
+      fetch: () => Promise.resolve(volume),
+      attachment: () => attachment,
+      handOver,
+    });
+    await one.fail();
+    await one.start({ records, isCutOffFromPool, heartbeatMs: 1 });
+    failStarts(two, "error while mounting volume 'data'");
+    await protect('web');
+    return handOver;
+  }
+
+  it('lets Docker start nothing on the new host until the volume is mounted', async () => {
+    const mount = vi.fn<() => Promise<string>>().mockRejectedValue(new AppError('in_use', 'it is in use'));
+    const unmount = vi.fn(() => Promise.resolve());
+    await two.fail();
+    const records = recordsWith({ readableVolume: () => volume });
+    await two.start({ records, volumes: { mount, unmount } });
+    await protect('web', {}, { HostConfig: { Binds: ['data:/data'] } });
+    await one.fail();
+    await eventually(() => {
+      expect(mount.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+    });
+    expect(two.runs()).toBe(false);
+    mount.mockResolvedValue('');
+    await untilRunsOn(two);
+    expect(unmount).toHaveBeenCalledOnce();
+  });
+
+  it('hands it over with its volumes if only the standby reaches Ceph', async () => {
+    const handOver = await useCeph((_, pool, other) => Promise.resolve(pool === 'ceph' && other === 'two'));
+    await untilArrival({ from: 'one' });
+    await eventually(() => {
+      expect(handOver).toHaveBeenCalledWith(expect.anything(), attachment, 'two');
+      expect(one.runs()).toBe(false);
+    });
+  });
+
+  it('keeps it if Ceph answers in between', async () => {
+    let checks = 0;
+    await useCeph(() => Promise.resolve(++checks % 2 === 0));
+    await eventually(() => {
+      expect(checks).toBeGreaterThan(6);
+    });
+    expect((await record()).node).toBe('one');
+  });
+});
+
+describe('a host with a project whose volume is on a third host', () => {
+  /** Returns the spy on the handover of its volume. */
+  async function useTarget(isCutOffFromTarget: TakeoverDeps['isCutOffFromTarget']) {
+    const replica = stub<VolumeRecord['replicas'][0]>({ node: 'three', pool: 'default' });
+    const volume = stub<VolumeRecord>({ id: 'id', name: 'data', replicas: [replica] });
+    const handOver = vi.fn(() => Promise.resolve(true));
+    const attachment = () => stub<AttachmentRecord>({ node: 'one' });
+    const records = recordsWith({ readableVolume: () => volume, attachment, handOver });
+    await one.fail();
+    await one.start({ records, isCutOffFromTarget, heartbeatMs: 1 });
+    failStarts(two, "error while mounting volume 'data'");
+    await protect('web');
+    return handOver;
+  }
+
+  it('hands it over for good if only the standby reaches the target', async () => {
+    const handOver = await useTarget((_, id, other) => Promise.resolve(id === 'id' && other === 'two'));
+    await untilArrival({ from: 'one', isFinal: true });
+    await eventually(() => {
+      expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
+    });
+  });
+
+  it('keeps it if the target answers in between', async () => {
+    let checks = 0;
+    await useTarget(() => Promise.resolve(++checks % 2 === 0));
+    await eventually(() => {
+      expect(checks).toBeGreaterThan(6);
+    });
+    expect((await record()).node).toBe('one');
+  });
+});
+
+describe('a host whose disk fails', () => {
+  /** The hosts of this file wait for an hour. */
+  const LONG_ENOUGH_MS = 3_600_001;
+  const never = () => new Promise<never>(() => undefined);
+
+  /** Gives the project a volume that this host stores, or Ceph. Returns the spy on its handover. */
+  async function useVolume(storingNode: string | null) {
+    const replica = stub<VolumeRecord['replicas'][0]>({ node: storingNode, pool: 'pool' });
+    const volume = stub<VolumeRecord>({ id: 'id', replicas: [replica] });
+    let attachment = stub<AttachmentRecord>({ node: 'one' });
+    const handOver = vi.fn<TakeoverDeps['records']['handOver']>((_ctx, _from, node) => {
+      attachment = { ...attachment, node };
+      return Promise.resolve(true);
+    });
+    const records = recordsWith({ readableVolume: () => volume, attachment: () => attachment, handOver });
+    await one.fail();
+    await one.start({ records, isCutOffFromPool: never });
+    await protect('web');
+    return handOver;
+  }
+
+  it.each([null, 'three'])(
+    'hands over its project, and a volume stored on %s, without its engine',
+    async (node) => {
+      const handOver = await useVolume(node);
+      const starts = failStarts(two, "error while mounting volume 'data'");
+      for (const method of ['inspect', 'stop'] as const)
+        vi.spyOn(one.engine, method).mockImplementation(never);
+      one.diskFailingMs = LONG_ENOUGH_MS;
+      await eventually(() => {
+        expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
+      });
+      starts.mockRestore();
+      await untilRunsOn(two);
+      expect(handOver).toHaveBeenCalledOnce();
+    },
+  );
+
+  it('never gives away a volume that it stores itself', async () => {
+    const handOver = await useVolume('one');
+    failStarts(two, "error while mounting volume 'data'");
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await untilArrival({ from: 'one' });
+    await quiet();
+    expect(handOver).not.toHaveBeenCalled();
+  });
+
+  it.each<[string, () => unknown]>([
+    ['FAILOVER_AFTER has not passed', () => (one.diskFailingMs = LONG_ENOUGH_MS - 1)],
+    ['the disk of the standby fails too', () => (two.diskFailingMs = 1)],
+    [
+      'a last test finds that it works again',
+      () =>
+        vi
+          .spyOn(one.deps.disks, 'require')
+          .mockImplementation(() => Promise.resolve(void (one.diskFailingMs = 0))),
+    ],
+  ])('keeps its project if %s', async (_, change) => {
+    await protect('web');
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    change();
+    await quiet();
+    expect([(await record()).node, one.runs()]).toEqual(['one', true]);
+  });
+
+  it('keeps its project until the standby is back, and does not take it again when the disk works', async () => {
+    await protect('web');
+    await two.fail();
+    await quiet();
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await quiet();
+    expect((await record()).node).toBe('one');
+    await two.start();
+    await untilRunsOn(two);
+    one.diskFailingMs = 0;
+    await quiet();
+    expect([(await record()).number, one.runs()]).toEqual([1, false]);
+  });
+
+  it('takes back a project that the standby cannot start, but only when the disk works again', async () => {
+    await protect('web');
+    failStarts(two, 'port is already allocated');
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await untilArrival({ state: 'failed' });
+    await quiet();
+    expect((await record()).node).toBe('two');
+    one.diskFailingMs = 0;
+    await untilRunsOn(one);
+  });
+
+  it('gives a project back that it was starting', async () => {
+    await protect('web');
+    const starts = vi.spyOn(two.engine, 'start').mockImplementation(never);
+    await one.fail();
+    await eventually(() => {
+      expect(starts).toHaveBeenCalled();
+    });
+    await one.start();
+    two.diskFailingMs = LONG_ENOUGH_MS;
+    await untilRunsOn(one);
+  });
+
+  it('takes no project', async () => {
+    await protect('web');
+    two.diskFailingMs = 1;
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('does not pause the failover when it shuts down', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    one.diskFailingMs = 1;
+    await one.takeovers.close();
+    expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
+  });
+});
+
+describe('the new host', () => {
+  it('trap 7: gives up after limited tries, says why, and ends the failover when a user starts the container', async () => {
+    await protect('web');
+    const starts = failStarts(two, 'port is already allocated');
+    await one.fail();
+    await untilArrival({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
+    await quiet();
+    expect(starts).toHaveBeenCalledTimes(MOST_TRIES);
+    starts.mockRestore();
+    await two.engine.start(ctx, 'web');
+    await untilRunsOn(two);
+  });
+
+  it('keeps what a user changes in a file between two tries', async () => {
+    const fileWith = (content: string) => writeTar([{ name: '.env', content }]);
+    let present: Buffer | null = null;
+    const hosts = stub<TakeoverDeps['hosts']>({
+      kindOf: () => Promise.resolve(present ? 'file' : 'missing'),
+      pack: () => Promise.resolve(present),
+      unpack: (_ctx, _path, archive) => Promise.resolve(void (present = archive)),
+    });
+    await two.fail();
+    await two.start({ hosts, syncOnHost: () => Promise.resolve() });
+    await protect('web');
+    const parcel = await two.parcels.get({ name: 'container.web', version: VERSION });
+    await two.parcels.save({
+      ...parcel,
+      files: [{ path: '/srv/.env', base64: fileWith('wrong').toString('base64') }],
+    });
+    const starts = failStarts(two, 'wrong configuration');
+    await one.fail();
+    await untilArrival({ state: 'failed' });
+    const repaired = fileWith('right');
+    present = repaired;
+    starts.mockRestore();
+    await two.fail();
+    await two.start({ hosts, syncOnHost: () => Promise.resolve() });
+    await untilRunsOn(two);
+    expect(present.equals(repaired)).toBe(true);
+  });
+
+  it('waits for a volume without a limit', async () => {
+    await protect('web');
+    const starts = failStarts(two, "error while mounting volume 'data'");
+    await one.fail();
+    await eventually(() => {
+      expect(starts.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+    });
+    starts.mockRestore();
+    await untilRunsOn(two);
+  });
+
+  it('trap 13: starts only a few projects at the same time', async () => {
+    const names = ['a', 'b', 'c', 'd', 'e', 'web'];
+    for (const name of names) await protect(name);
+    const gate = Promise.withResolvers<undefined>();
+    const starts = vi.spyOn(two.engine, 'start').mockReturnValue(gate.promise);
+    await one.fail();
+    await eventually(() => {
+      expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
+    });
+    await quiet();
+    expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
+    // Starts that only wait hold nobody up.
+    two.pace.slotMs = 1;
+    await eventually(() => {
+      expect(starts).toHaveBeenCalledTimes(names.length);
+    });
+    gate.resolve(undefined);
+  });
+});
+
+describe('the old host', () => {
+  it('starts its containers after a boot only when it has a heartbeat, and ends its pause', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    await one.takeovers.close();
+    await one.boot();
+    await eventually(() => {
+      expect(one.takeovers.problems()['failover']).toContain('does not start container web');
+    });
+    expect([one.runs(), one.takeovers.isSettled('container.web')]).toEqual([false, false]);
+    await put(keys.alive('one'), '{}');
+    await untilRunsOn(one);
+    await eventually(async () => {
+      expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
+    });
+  });
+
+  it('removes its containers without a start, even if the project has ended meanwhile', async () => {
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    await drop(keys.failover('container.web'));
+    one.engine.changes.length = 0;
+    await one.start();
+    await eventually(() => {
+      expect([one.engine.changes, one.list]).toEqual([['remove web'], null]);
+    });
+    expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+  });
+
+  it.each(['port is already allocated', "error while mounting volume 'data'"])(
+    'takes the project back once if the new host says: %s',
+    async (message) => {
+      for (const host of [one, two]) {
+        await host.fail();
+        await host.start({ heartbeatMs: 1 });
+      }
+      await protect('web');
+      failStarts(two, message);
+      await one.fail();
+      await untilArrival({ mayReturn: true });
+      const starts = failStarts(one, "error while mounting volume 'data'");
+      await one.start({ heartbeatMs: 1 });
+      await untilArrival({ from: 'two', mayReturn: false });
+      await quiet();
+      starts.mockRestore();
+      await untilRunsOn(one);
+      expect((await record()).number).toBe(2);
+    },
+  );
+
+  it('tries again after a boot until the volumes are available, also without a restart policy', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    const starts = failStarts(one, "error while mounting volume 'data'");
+    await one.start();
+    await eventually(() => {
+      expect(one.takeovers.problems()['failover']).toContain('error while mounting');
+    });
+    starts.mockRestore();
+    await untilRunsOn(one);
+  });
+
+  it('starts nothing if it is restored from an image after it has cleaned up', async () => {
+    await protect('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
+    await one.fail();
+    await untilRunsOn(two);
+    await drop(keys.projectEviction('one', 'container.web'));
+    await one.start();
+    await eventually(() => {
+      expect(one.takeovers.isSettled('container.web')).toBe(true);
+    });
+    expect(one.runs()).toBe(false);
+  });
+
+  it('starts nothing until it knows that it is no clone of a running host', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    const duplicate = { host: null, isChecked: false };
+    await one.start({ duplicate });
+    await quiet();
+    expect(one.runs()).toBe(false);
+    duplicate.isChecked = true;
+    await untilRunsOn(one);
+  });
+
+  it.each([
+    { Labels: {}, left: 1 },
+    { Labels: { 'openebs.failover': 'true' }, left: 0 },
+  ])('removes a newer container of that name only with the label: %j', async ({ Labels, left }) => {
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    await drop(keys.failover('container.web'));
+    await one.engine.remove(ctx, 'containers', 'web');
+    await one.engine.create(ctx, 'containers', 'web', { Image: 'image', Labels });
+    await one.start();
+    await eventually(async () => {
+      expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+    });
+    expect(one.engine.containers.size).toBe(left);
+  });
+
+  it('keeps a project that has returned to it if an older state backup is restored', async () => {
+    await put(keys.cluster, JSON.stringify({ schema: 1, id: 'id', createdAt: new Date().toISOString() }));
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    const backup = await encodeStateBackup(await state.range(ctx, keys.root), new Date());
+    await two.fail();
+    await one.start();
+    await untilRunsOn(one);
+    for (const [key, value] of (await decodeStateBackup('backup', backup)).entries) await put(key, value);
+    await quiet();
+    expect(one.runs()).toBe(true);
+  });
+
+  it('obeys no record if it does not share its engine', async () => {
+    await one.fail();
+    await one.start({ sharesEngine: false });
+    await one.engine.create(ctx, 'containers', 'vault', { Image: 'image' });
+    const eviction = { schema: 1, name: 'container.vault', to: 'two', volumes: [] };
+    await put(keys.projectEviction('one', eviction.name), JSON.stringify(eviction));
+    await quiet();
+    expect([one.engine.containers.size, one.list]).toEqual([1, null]);
+  });
+
+  it('takes over again if the new host is lost before it has a standby', async () => {
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    await two.fail();
+    await one.start();
+    await untilRunsOn(one);
+    expect((await record()).number).toBe(2);
+  });
+
+  it('keeps its containers while the new host has not started them, and takes over if that one is lost', async () => {
+    await protect('web');
+    failStarts(two, "error while mounting volume 'data'");
+    await one.fail();
+    await untilArrival({ from: 'one' });
+    await one.start();
+    await quiet();
+    expect(() => {
+      rejectIfFailedOver(one.deps, 'data');
+    }).toThrow('has failed over to host two');
+    expect(one.engine.containers.get('web')?.isRunning).toBe(false);
+    await two.fail();
+    await untilRunsOn(one);
+    await two.start();
+    await one.deps.failovers.change(ctx, 'container.web', (now) => now && { ...now, standby: 'three' });
+    await eventually(() => {
+      expect(two.engine.containers.size).toBe(0);
+    });
+  });
+});

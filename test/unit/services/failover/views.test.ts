@@ -1,0 +1,69 @@
+/** What `project ls` and `status` make of the records. */
+import { describe, expect, it } from 'vitest';
+import { withStandbys } from '../../../../src/cli/projects/standbys.js';
+import { failoverFindings } from '../../../../src/cli/status/failover-findings.js';
+import type { Documents } from '../../../../src/cli/status/finding.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
+import { listFailovers } from '../../../../src/services/failover/view.js';
+import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import { stub } from '../../../support/stub.js';
+
+const shop: FailoverRecord = {
+  schema: 1,
+  name: 'shop',
+  node: 'one',
+  standby: 'two',
+  version: '0123456789abcdef',
+  problems: [],
+  running: ['db'],
+  volumes: [],
+  number: 0,
+  namesakes: [],
+};
+
+function messageOf(...changes: Partial<FailoverRecord>[]) {
+  const failovers = listFailovers({
+    failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
+    liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
+    records: stub<FailoverDeps['records']>({
+      nodeName: (id) => id,
+      nodeNames: () => (id) => id,
+      isOfCluster: (node) => node !== 'removed',
+    }),
+  });
+  return { host: 'one', failovers };
+}
+
+describe('the standby of a project', () => {
+  it.each<[Partial<FailoverRecord>, string, string[]]>([
+    [{}, 'two', []],
+    [{ version: null }, 'in preparation', ['note']],
+    [{ running: [] }, 'none: it is stopped', []],
+    [{ standby: 'away' }, 'away, but host away is unavailable', ['wrong']],
+    [{ standby: null, version: null, problems: ['cause'] }, 'none: cause', ['wrong']],
+    [{ arrival: { from: 'away', state: 'starting' } }, 'none: it is failing over', ['note']],
+    [
+      { arrival: { from: 'away', state: 'failed', problem: 'cause' } },
+      'none: it does not start after its failover: cause',
+      ['wrong'],
+    ],
+  ])('with %o is "%s"', (change, shown, levels) => {
+    const failovers = messageOf(change);
+    expect(withStandbys([['shop', '1', '0', '']], failovers)).toEqual([['shop', '1', '0', '', 'one', shown]]);
+    expect([...failoverFindings(stub<Documents>({ failovers }))].map(({ level }) => level)).toEqual(levels);
+  });
+
+  it('tells the projects of this host from those with the same name, and lists each problem', () => {
+    const message = messageOf(
+      { node: 'two', standby: null, problems: ['first', 'second'] },
+      { name: 'container.shop' },
+      { name: 'lost', node: 'removed', standby: null, version: null },
+    );
+    expect(withStandbys([['shop', '1', '0', '']], message)).toEqual([
+      ['shop', '1', '0', '', 'one', 'none: needs the label openebs.failover=true'],
+      ['shop (container)', '', '', '', 'one', 'two'],
+      ['shop', '', '', '', 'two', 'none: first'],
+      ['', '', '', '', '', 'second'],
+    ]);
+  });
+});

@@ -1,0 +1,536 @@
+/** Imports on a host in memory. The project `shop` has the local volumes `shop_db` and `shop_files`. */
+import { expect, it, vi } from 'vitest';
+import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
+import { AppError } from '../../../../src/errors.js';
+import type { Directories } from '../../../../src/services/imports/directories.js';
+import type { BegunImport, VolumeImportRequest } from '../../../../src/services/imports/imports.js';
+import { chooseSize } from '../../../../src/services/imports/plan.js';
+import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { asObject } from '../../../../src/lib/json.js';
+import { directoryOf, ImportHost } from '../../../fakes/import-host.js';
+import { DISK_BYTES } from '../../../fakes/store.js';
+import { ctx } from '../../../fakes/volume-host.js';
+
+const GIB = 2 ** 30;
+const COMPOSE = 'com.docker.compose';
+const Labels = { [`${COMPOSE}.project`]: 'shop' };
+
+async function addContainer(host: ImportHost, name: string, HostConfig: object, labels: object = Labels) {
+  await host.engine.create(ctx, 'containers', name, { Image: 'app', Labels: labels, HostConfig });
+}
+
+/** `db` and its `sidecar` run, `job` does not, and `web` runs without a volume. */
+async function start(): Promise<ImportHost> {
+  const host = await ImportHost.start();
+  const { engine } = host;
+  engine.images.set('sha256:1', {});
+  engine.tags.set('app', 'sha256:1').set('sha256:1', 'sha256:1');
+  for (const key of ['db', 'files']) {
+    const labels = { ...Labels, [`${COMPOSE}.volume`]: key, [`${COMPOSE}.config-hash`]: 'abc' };
+    await engine.create(ctx, 'volumes', `shop_${key}`, { Driver: 'local', Labels: labels });
+    engine.directories.set(directoryOf(`shop_${key}`), key);
+  }
+  await addContainer(host, 'db', { Binds: ['shop_db:/data'], RestartPolicy: { Name: 'always' } });
+  await addContainer(host, 'sidecar', { NetworkMode: `container:${engine.containers.get('db')!.id}` });
+  await addContainer(host, 'job', { Binds: ['shop_files:/data'] });
+  await addContainer(host, 'web', {});
+  for (const name of ['db', 'sidecar', 'web']) await engine.start(ctx, name);
+  engine.changes.length = 0;
+  return host;
+}
+
+const importShop = (host: ImportHost) =>
+  host.call((imports) =>
+    imports.importProject(ctx, { project: 'shop', options: {}, recreate: false, copiedPaths: {} }),
+  );
+
+const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =>
+  host.call((imports) =>
+    imports.importVolume(ctx, { volume: 'shop_db', options: {}, recreate: true, ...request }),
+  );
+
+const end = async (host: ImportHost, begun: Promise<BegunImport>) =>
+  host.ended({ id: (await begun).operation! });
+
+function expectContainers({ engine, hosts }: ImportHost, locals: readonly string[]): void {
+  const states = Object.fromEntries(Array.from(engine.containers, ([name, one]) => [name, one.isRunning]));
+  expect(states).toEqual({ db: true, sidecar: true, job: false, web: true });
+  const hostConfigOf = (name: string) => asObject(engine.containers.get(name)!.spec['HostConfig']);
+  expect(hostConfigOf('db')['RestartPolicy']).toEqual({ Name: 'always' });
+  expect(hostConfigOf('sidecar')['NetworkMode']).toBe(`container:${engine.containers.get('db')!.id}`);
+  expect([...engine.localsOf('db'), ...engine.localsOf('job')]).toEqual(locals);
+  expect(hosts.one.leftFiles()).toEqual([]);
+}
+
+async function expectImported(host: ImportHost, db = 'db'): Promise<void> {
+  expect([await host.contentOf('shop_db'), await host.contentOf('shop_files')]).toEqual([db, 'files']);
+  expect(Object.fromEntries(host.engine.directories)).toEqual({
+    [directoryOf('shop_db-original')]: db,
+    [directoryOf('shop_files-original')]: 'files',
+  });
+  const { filling, reservation } = (await host.read('shop_db'))!;
+  expect([filling, reservation]).toEqual([undefined, undefined]);
+  expectContainers(host, []);
+}
+
+async function expectUnchanged(host: ImportHost): Promise<void> {
+  expect([await host.read('shop_db'), await host.read('shop_files')]).toEqual([null, null]);
+  expect([...host.engine.volumes.keys()]).toEqual(['shop_db', 'shop_files']);
+  expect(Object.fromEntries(host.engine.directories)).toEqual({
+    [directoryOf('shop_db')]: 'db',
+    [directoryOf('shop_files')]: 'files',
+  });
+  expectContainers(host, ['shop_db', 'shop_files']);
+}
+
+/** Calls `act` once, after that job has run so often. */
+function after(
+  host: ImportHost,
+  job: keyof Directories,
+  count: number,
+  act: () => Promise<unknown> | undefined,
+): void {
+  let seen = 0;
+  host.afterJob = (ended) => (ended === job && ++seen === count ? act() : undefined);
+}
+
+const fail = () => Promise.reject(new AppError('conflict', 'the job has failed'));
+
+it('imports a project, touches only the containers that need it, and can be repeated', async () => {
+  const host = await start();
+  let repeated: BegunImport | undefined;
+  after(host, 'copy', 1, async () => (repeated = await importShop(host)));
+  const begun = await importShop(host);
+  expect(await host.ended({ id: begun.operation! })).toMatchObject({ state: 'succeeded' });
+  await expectImported(host);
+  expect(begun.volumes).toEqual([
+    { key: 'db', name: 'shop_db' },
+    { key: 'files', name: 'shop_files' },
+  ]);
+  expect(host.engine.changes.filter((change) => change.includes('web'))).toEqual([]);
+  expect(host.registered.get('shop_db')).toEqual({
+    labels: { ...Labels, [`${COMPOSE}.volume`]: 'db' },
+    options: {},
+  });
+  expect([repeated, await importShop(host)]).toEqual([begun, { ...begun, operation: null, originals: [] }]);
+});
+
+it('keeps the image of a container whose tag has moved', async () => {
+  const host = await start();
+  host.engine.images.set('sha256:2', {});
+  host.engine.tags.set('app', 'sha256:2');
+  await end(host, importShop(host));
+  expect([host.engine.containers.get('db')?.imageId, host.engine.tags.get('app')]).toEqual([
+    'sha256:1',
+    'sha256:2',
+  ]);
+});
+
+it('imports a directory, and a volume that is bound to one, and leaves that where it is', async () => {
+  const host = await start();
+  host.engine.directories.set('/srv/a', 'a').set('/srv/b', 'b');
+  await host.engine.create(ctx, 'volumes', 'bound', {
+    Options: { type: 'none', o: 'rw,bind', device: '/srv/b' },
+  });
+  await end(host, importVolume(host, { volume: 'uploads', from: '/srv/a', options: { size: '1G' } }));
+  const { remark } = await end(host, importVolume(host, { volume: 'bound' }));
+  expect(remark).toMatch(/^volume bound has a size of .*, and its original is kept in \/srv\/b$/);
+  expect([await host.contentOf('uploads'), await host.contentOf('bound')]).toEqual(['a', 'b']);
+  expect([(await host.read('uploads'))?.wantedBytes, host.engine.volumes.has('bound')]).toEqual([GIB, false]);
+  expect([host.engine.directories.get('/srv/a'), host.engine.directories.get('/srv/b')]).toEqual(['a', 'b']);
+});
+
+it('refuses a wrong request, and changes nothing', async () => {
+  const host = await start();
+  await host.engine.create(ctx, 'volumes', 'nfs', { Options: { type: 'nfs', device: ':/export' } });
+  await addContainer(host, 'stranger', { Binds: ['shop_db:/data'] }, {});
+  await addContainer(host, 'once', { Binds: ['shop_files:/data'], AutoRemove: true });
+  await host.create('two', 'taken', 'other');
+  host.engine.changes.length = 0;
+  const refusals: [Partial<VolumeImportRequest>, string][] = [
+    [{ recreate: false }, 'even a stopped one: db, stranger, sidecar. Use --recreate'],
+    [{ volume: 'shop_files' }, 'container once was started with --rm'],
+    [{ volume: 'missing' }, 'host one has no local volume missing'],
+    [{ volume: 'nfs' }, 'import the directory with --from'],
+    [{ volume: 'taken', from: '/srv' }, 'volume taken already exists'],
+    [{ from: '/srv' }, 'volume shop_db already exists'],
+    [{ volume: '../x', from: '/srv' }, 'is not allowed'],
+    [{ options: { uid: '5' } }, 'leave the option uid out'],
+    [{ options: { node: 'two' } }, 'leave the option node out'],
+    [{ options: { fs: 'fat' } }, 'fat'],
+  ];
+  for (const [request, text] of refusals) await expect(importVolume(host, request)).rejects.toThrow(text);
+  host.engine.containers.delete('once');
+  await expect(importShop(host)).rejects.toThrow('even a stopped one: stranger.');
+  expect([await host.operations(), host.engine.changes]).toEqual([[], []]);
+});
+
+it.each([
+  ['the first copy', 'copy', 1],
+  ['the comparison', 'compare', 2],
+] as const)('has what a container writes after %s', async (_when, job, count) => {
+  const host = await start();
+  after(host, job, count, () => {
+    host.engine.directories.set(directoryOf('shop_db'), 'newer');
+    return host.engine.start(ctx, 'db');
+  });
+  await end(host, importShop(host));
+  await expectImported(host, 'newer');
+});
+
+it('has a change that keeps the size and the time of its file', async () => {
+  const host = await start();
+  after(host, 'copy', 1, () => void host.engine.directories.set(directoryOf('shop_db'), 'DB'));
+  await end(host, importShop(host));
+  await expectImported(host, 'DB');
+});
+
+it('has what a container writes while it stops, also if it has started just before the rename', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'setAside', 1, () => {
+    engine.containers.get('db')!.isRunning = true;
+    engine.onChange = (change) => {
+      if (change.startsWith('stop') && engine.containers.get('db')?.isRunning === true)
+        engine.directories.set(directoryOf('shop_db-original'), 'last words');
+    };
+    return undefined;
+  });
+  await end(host, importShop(host));
+  await expectImported(host, 'last words');
+});
+
+it('syncs the removal of the local volumes before containers can use the new ones', async () => {
+  const host = await start();
+  let seen: unknown;
+  after(host, 'syncVolumes', 1, async () => {
+    seen = {
+      hasLocal: host.engine.volumes.has('shop_files'),
+      isClosed: 'filling' in (await host.read('shop_db'))!,
+    };
+  });
+  await end(host, importShop(host));
+  expect(seen).toEqual({ hasLocal: false, isClosed: true });
+});
+
+it('never moves the original into a volume that somebody else has created with its name', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'compare', 2, () => engine.create(ctx, 'volumes', 'shop_db-original', { Driver: 'local' }));
+  expect((await end(host, importShop(host))).error).toContain('another volume has it now');
+  expect(engine.directories.get(directoryOf('shop_db'))).toBe('db');
+  expect(engine.volumes.has('shop_db-original')).toBe(true);
+});
+
+it('keeps the copy if the directory of the original vanishes while it is aside', async () => {
+  const host = await start();
+  after(host, 'setAside', 2, () => void host.engine.directories.delete(directoryOf('shop_db-original')));
+  expect((await end(host, importShop(host))).remark).toContain('the original of shop_db was removed');
+  expect(await host.contentOf('shop_db')).toBe('db');
+});
+
+it('fails if the files keep changing', async () => {
+  const host = await start();
+  host.engine.directories.set('/srv/log', '');
+  host.afterJob = () =>
+    void host.engine.directories.set('/srv/log', `${host.engine.directories.get('/srv/log')!}x`);
+  const { error } = await end(host, importVolume(host, { volume: 'log', from: '/srv/log' }));
+  expect([error, await host.read('log')]).toEqual([
+    expect.stringContaining('still differs from its copy'),
+    null,
+  ]);
+});
+
+it.each([
+  ['copy', 2],
+  ['compare', 2],
+  ['setAside', 1],
+  ['compare', 4],
+] as const)('leaves everything as it was if %s number %i fails', async (job, count) => {
+  const host = await start();
+  const { id } = host.engine.containers.get('db')!;
+  after(host, job, count, fail);
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  await expectUnchanged(host);
+  expect(host.engine.containers.get('db')?.id).toBe(id);
+});
+
+it('keeps the copy if a prune takes the original', async () => {
+  const host = await start();
+  after(host, 'setAside', 2, () => host.engine.remove(ctx, 'volumes', 'shop_files-original'));
+  const { state, remark } = await end(host, importShop(host));
+  expect([state, remark]).toEqual([
+    'failed',
+    expect.stringContaining('the original of shop_files was removed'),
+  ]);
+  await host.run('one', 'reader', 'shop_files');
+  expect([await host.contentOf('shop_files'), await host.read('shop_db')]).toEqual(['files', null]);
+});
+
+it('keeps the configuration of a container that it cannot create, and starts the others', async () => {
+  const host = await start();
+  host.engine.failing = 'create job';
+  const { error } = await end(host, importShop(host));
+  expect(error).toMatch(
+    /^the data is imported. But cannot create job. Its configuration is in \/var\/lib\/openebs\//,
+  );
+  expect([host.engine.usersOf('shop_db'), await host.contentOf('shop_files')]).toEqual([['db'], 'files']);
+  expect(host.hosts.one.leftFiles()).toHaveLength(1);
+});
+
+async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {
+  host.hosts.one.atPoint = (reached) => reached === point;
+  const begun = await importShop(host);
+  await host.restart('one');
+  return (await host.ended({ id: begun.operation! })).state;
+}
+
+it.each<FailPoint>([
+  'after filling has created its volume',
+  'after import: copying the files',
+  'after project has stopped a container',
+  'after import has created a volume for the original',
+  'after import has set the original aside',
+  'after import has removed a container',
+  'after import has removed the local volume',
+  'before filling opens its volume',
+  'after import: replacing the volumes',
+  'after project has created a container',
+  'after project has started a container',
+  'after import: finishing',
+])('finishes after a crash %s', async (point) => {
+  const host = await start();
+  expect(await dieAt(host, point)).toBe('succeeded');
+  await expectImported(host);
+});
+
+it.each<FailPoint>(['after import has put the original back', 'after filling was undone'])(
+  'undoes a failure after a crash %s',
+  async (point) => {
+    const host = await start();
+    after(host, 'compare', 4, fail);
+    expect(await dieAt(host, point)).toBe('failed');
+    await expectUnchanged(host);
+  },
+);
+
+/** Lets the plugin die at a point, and starts it again after `act`. Returns the ended import. */
+async function interrupt(host: ImportHost, point: FailPoint, act: () => unknown) {
+  host.hosts.one.atPoint = (reached) => reached === point;
+  const begun = await importShop(host);
+  await host.plugin('one').died;
+  await act();
+  await host.restart('one');
+  return host.ended({ id: begun.operation! });
+}
+
+const removeOriginal = ({ engine }: ImportHost) => engine.remove(ctx, 'volumes', 'shop_db-original');
+
+it.each<[string, (host: ImportHost) => unknown]>([
+  ['nothing', () => undefined],
+  ['a volume with its name', ({ engine }) => engine.create(ctx, 'volumes', 'shop_db-original', {})],
+  [
+    'an empty directory in its old place',
+    ({ engine }) => {
+      engine.putAnother(directoryOf('shop_db'), '');
+    },
+  ],
+])('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
+  const host = await start();
+  const { state, remark } = await interrupt(host, 'after import has set the original aside', async () => {
+    await removeOriginal(host);
+    await act(host);
+  });
+  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+  expect(remark).toContain('the original of shop_db was removed');
+});
+
+it('does not copy what a slow prune has left of the original', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'setAside', 2, () => {
+    engine.directories.set(directoryOf('shop_db-original'), 'd');
+    // An inspection of the volume would wait for the end of the prune, and then find nothing.
+    engine.volumes.delete('shop_db-original');
+    return undefined;
+  });
+  const { state } = await end(host, importShop(host));
+  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+});
+
+it('goes on, and says so, if the original is removed after the point of no return', async () => {
+  const host = await start();
+  const { remark } = await interrupt(host, 'after import has removed a container', () =>
+    removeOriginal(host),
+  );
+  expect(remark).toMatch(/^volume shop_db has a size of [^;]*, and its original was removed meanwhile;/);
+  expect(await host.contentOf('shop_db')).toBe('db');
+  expectContainers(host, []);
+});
+
+it('never advises a command that would remove the local volume', async () => {
+  const host = await start();
+  await host.create('two', 'shop_files', 'other');
+  await expect(importShop(host)).rejects.toThrow(
+    `To keep both, stop the containers of the local one, and run "docker openebs volume import NEW_NAME --from ${directoryOf('shop_files')}"`,
+  );
+  let refusal: unknown;
+  after(host, 'copy', 1, () => host.run('one', 'early', 'shop_db').catch((err: unknown) => (refusal = err)));
+  await end(host, importVolume(host, {}));
+  expect(String(refusal)).toContain('run "docker openebs volume rm shop_db"');
+});
+
+it.each<FailPoint>(['after import: measuring the files', 'after import: copying the files'])(
+  'fails if the source is no longer mounted after a restart %s',
+  async (point) => {
+    const host = await start();
+    host.engine.putAnother('/mnt/nas', 'photos');
+    host.hosts.one.atPoint = (reached) => reached === point;
+    const begun = await importVolume(host, { volume: 'photos', from: '/mnt/nas' });
+    await host.plugin('one').died;
+    host.engine.putAnother('/mnt/nas', '');
+    await host.restart('one');
+    expect((await host.ended({ id: begun.operation! })).error).toContain('mount its file system again');
+    expect(await host.read('photos')).toBeNull();
+  },
+);
+
+it('refuses a local volume with another file system in it', async () => {
+  const host = await start();
+  host.engine.mounts.set(directoryOf('shop_files'), ['nas']);
+  expect((await end(host, importShop(host))).error).toContain(`unmount "${directoryOf('shop_files')}/nas"`);
+  await expectUnchanged(host);
+});
+
+it.each(['succeeded', 'failed'])(
+  'brings back running containers and networks that a prune took, when it has %s',
+  async (state) => {
+    const host = await start();
+    const { engine } = host;
+    await engine.create(ctx, 'networks', 'back', { Driver: 'bridge' });
+    await engine.connect(ctx, 'back', 'db', {});
+    after(host, 'compare', 2, () => {
+      for (const name of ['db', 'sidecar', 'job']) engine.containers.delete(name);
+      engine.networks.clear();
+      return state === 'failed' ? fail() : undefined;
+    });
+    expect((await end(host, importShop(host))).state).toBe(state);
+    expect([engine.containers.has('job'), [...engine.containers.get('db')!.networks.keys()]]).toEqual([
+      false,
+      ['back'],
+    ]);
+    await addContainer(host, 'job', {});
+    expectContainers(host, state === 'failed' ? ['shop_db'] : []);
+  },
+);
+
+it('frees its space and starts the containers if no job can start', async () => {
+  const host = await start();
+  after(host, 'compare', 2, () => {
+    host.beforeJob = () => {
+      throw new AppError('internal', 'no space left on device');
+    };
+    return undefined;
+  });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  await expectUnchanged(host);
+});
+
+it('tries again to put an original back', async () => {
+  const host = await start();
+  after(host, 'compare', 4, fail);
+  let attempts = 0;
+  host.beforeJob = (job) => {
+    if (job === 'putBack' && ++attempts === 1) throw new AppError('internal', 'no space left on device');
+  };
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  await expectUnchanged(host);
+});
+
+it('keeps the files of a local volume that Docker has created while the plugin was down', async () => {
+  const host = await start();
+  const { engine } = host;
+  const { remark } = await interrupt(host, 'after import has removed the local volume', async () => {
+    await engine.create(ctx, 'volumes', 'shop_db', { Driver: 'local' });
+    engine.directories.set(directoryOf('shop_db'), 'late');
+    await addContainer(host, 'stranger', { Binds: ['shop_db:/data'] }, {});
+    await engine.start(ctx, 'stranger');
+  });
+  expect(remark).toContain('the local volume shop_db-meanwhile has what containers wrote');
+  const kept = ['original', 'meanwhile'].map((one) => engine.directories.get(directoryOf(`shop_db-${one}`)));
+  expect([await host.contentOf('shop_db'), ...kept]).toEqual(['db', 'db', 'late']);
+  expect([engine.usersOf('shop_db').toSorted(), engine.localsOf('stranger')]).toEqual([
+    ['db', 'stranger'],
+    [],
+  ]);
+});
+
+async function addBoundVolume({ engine }: ImportHost, name: string, device: string): Promise<void> {
+  await engine.create(ctx, 'volumes', name, { Options: { type: 'none', o: 'bind', device } });
+}
+
+it('starts the containers with a remark if it cannot copy the last changes of a bound directory', async () => {
+  const host = await start();
+  const { engine } = host;
+  engine.directories.set('/srv/log', 'a');
+  await addBoundVolume(host, 'log', '/srv/log');
+  await addContainer(host, 'reader', { Binds: ['log:/data'] });
+  await engine.start(ctx, 'reader');
+  host.beforeJob = () => {
+    if (!engine.containers.has('reader'))
+      engine.directories.set('/srv/log', `${engine.directories.get('/srv/log')!}x`);
+  };
+  const { remark } = await end(host, importVolume(host, { volume: 'log' }));
+  expect(remark).toContain('volume log may lack the last changes in /srv/log');
+  expect([engine.usersOf('log'), engine.localsOf('reader')]).toEqual([['reader'], []]);
+});
+
+it('copies nothing if the pool has no room for all volumes together', async () => {
+  const host = await start();
+  const jobs: string[] = [];
+  host.beforeJob = (job) => void jobs.push(job);
+  const free = reserveOf({ sizeBytes: DISK_BYTES }) + 'files'.length;
+  host.hosts.one.plane.world.otherBytes = DISK_BYTES - free;
+  expect((await end(host, importShop(host))).error).toContain('has room for 5');
+  expect(jobs).not.toContain('copy');
+  await expectUnchanged(host);
+});
+
+it('copies nothing if the given schedule would take no snapshot of the files', async () => {
+  const host = await start();
+  const estimate = vi
+    .spyOn(host.hosts.one.plane.store.snapshots, 'estimateIn')
+    .mockResolvedValue({ isInstant: false, copyBytes: GIB, holdMs: 5000 });
+  const { error } = await end(host, importVolume(host, { options: { snapshots: 'daily:7' } }));
+  expect(error).toContain('a schedule would take no snapshot of volume shop_db');
+  expect(estimate).toHaveBeenCalledWith('default', 'db'.length);
+  await expectUnchanged(host);
+});
+
+it('refuses a directory that containers write to through its parent or a bound volume', async () => {
+  const host = await start();
+  await addBoundVolume(host, 'bound', '/srv/app/uploads');
+  const binds = {
+    parent: '/srv/app:/app',
+    through: 'bound:/data',
+    reader: '/srv/app:/app:ro',
+    neighbour: '/srv/app/up:/app',
+    monitor: '/:/host',
+  };
+  for (const [name, bind] of Object.entries(binds)) {
+    await addContainer(host, name, { Binds: [bind] });
+    await host.engine.start(ctx, name);
+  }
+  await expect(importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' })).rejects.toThrow(
+    /in use by parent(,| and) through: stop/,
+  );
+});
+
+it('chooses a size with room for as many bytes and files again', () => {
+  const sizeOf = (bytes: number, files: number) =>
+    Number(chooseSize('db', { bytes, files }, undefined, 10 * GIB)) / GIB;
+  expect([sizeOf(GIB, 1), sizeOf(20.1 * GIB, 1), sizeOf(GIB, 2 ** 20)]).toEqual([10, 51, 32]);
+  expect(() => chooseSize('db', { bytes: 2 * GIB, files: 1 }, '1G', GIB)).toThrow(
+    'take 2 GiB: choose a larger size',
+  );
+});

@@ -1,0 +1,625 @@
+/** The move of a project between two hosts, with engines and volumes in memory. */
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { existsSync, readdirSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
+import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { asObject, type JsonObject } from '../../../../src/lib/json.js';
+import { untilSettled } from '../../../../src/services/projects/lifecycle.js';
+import { observeContainers } from '../../../../src/services/projects/observation.js';
+import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/projects/project-requests.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import { LARGE, type Node, ProjectCluster } from '../../../fakes/project-cluster.js';
+import { type ComposeFile, configurationOf } from '../../../fakes/project-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+const COMPOSE_FILE = '/srv/shop/compose.yaml';
+const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
+const web = { image: 'web:1', binds: ['files:/files', '/srv/shop/web.conf:/web.conf:ro'], dependsOn: 'db' };
+const file: ComposeFile = { db, web };
+const BOTH = ['shop-db', 'shop-web'];
+const PATIENCE = { timeout: 20_000, interval: 5 };
+const EXITED = { State: { Running: false, ExitCode: 3 } };
+
+let cluster: ProjectCluster;
+
+async function openShop(): Promise<void> {
+  cluster = await ProjectCluster.start();
+  const { one, files } = cluster;
+  one.pull('db:1', '');
+  one.pull('web:1', '');
+  await one.createVolume('data', 'rows');
+  await one.createVolume('files', 'files');
+  await one.up(file);
+  files.one
+    .set(COMPOSE_FILE, 'services')
+    .set('/srv/shop/.env', 'top-secret')
+    .set('/srv/shop/web.conf', 'conf');
+  cluster.history.length = 0;
+}
+
+beforeEach(openShop);
+afterEach(() => {
+  expect(cluster.doubleStarts).toEqual([]);
+});
+
+const begin = (more: Partial<ProjectMoveRequest> = {}, on: Node = 'one') =>
+  cluster.moves(on).begin(ctx, { project: 'shop', node: 'two', force: false, ...more });
+
+async function ended(begun: Promise<BegunMove> | BegunMove): Promise<OperationRecord> {
+  return cluster.two.process.operations.awaitEnd(ctx, (await begun).operation!);
+}
+
+async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
+  const begun = await begin(more);
+  expect(await ended(begun)).toMatchObject({ state: 'succeeded', error: '' });
+  return begun.notes.join('\n');
+}
+
+function changeHostConfig(name: string, more: JsonObject): void {
+  const container = cluster.one.engine.containers.get(name)!;
+  container.spec = { ...container.spec, HostConfig: { ...asObject(container.spec['HostConfig']), ...more } };
+}
+
+const policiesOn = (node: Node) =>
+  [...cluster[node].engine.containers.values()].map(
+    ({ spec }) => asObject(spec['HostConfig'])['RestartPolicy'],
+  );
+const ownTags = (node: Node) =>
+  [...cluster[node].engine.tags.keys()].filter((tag) => tag.startsWith('openebs-'));
+const projectFiles = (node: Node) => {
+  const directory = join(cluster[node].directory, 'shop');
+  return existsSync(directory) ? readdirSync(directory) : [];
+};
+
+/** Checks that one host runs the project as Compose has created it, and that the other has nothing of it. */
+async function expectOnlyOn(node: Node): Promise<void> {
+  const other = node === 'one' ? 'two' : 'one';
+  const { containers, networks } = cluster[other].engine;
+  expect([cluster.running(node), containers.size, networks.size]).toEqual([BOTH, 0, 0]);
+  expect(policiesOn(node)).toEqual([{ Name: 'always' }, { Name: 'always' }]);
+  expect([ownTags(other), projectFiles(other)]).toEqual([[], []]);
+  expect([...ownTags(node), ...projectFiles(node)].filter((name) => /sent|move/.test(name))).toEqual([]);
+  expect(await cluster[node].up(file)).toEqual([]);
+  expect(cluster.doubleStarts).toEqual([]);
+}
+
+/** Holds a pass of the volume `data` until the test calls the result, or its move is canceled. */
+function holdPass(held: 'first' | 'last'): Promise<() => void> {
+  const [reached, gate] = [Promise.withResolvers<() => void>(), Promise.withResolvers<undefined>()];
+  cluster.inPass = (pass, volume, signal) => {
+    if (pass !== held || volume !== 'data') return undefined;
+    reached.resolve(() => {
+      gate.resolve(undefined);
+    });
+    return Promise.race([gate.promise, once(signal, 'abort')]);
+  };
+  return reached.promise;
+}
+
+function untilSaid({ operation }: BegunMove, field: 'error' | 'remark', text: string): Promise<boolean> {
+  const { operations } = cluster.one.process;
+  return vi.waitUntil(async () => (await operations.get(ctx, operation!))[field].includes(text), PATIENCE);
+}
+
+/** Does what `docker system prune` does to a stopped project. */
+function pruneOldHost(): void {
+  cluster.one.engine.containers.clear();
+  cluster.one.engine.networks.clear();
+}
+
+async function takeSnapshot(name: string): Promise<void> {
+  await cluster.one.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
+  expect(await cluster.one.settled()).toMatchObject({ state: 'succeeded' });
+}
+
+describe('a move', () => {
+  it('stops the project only for the last pass, and leaves Compose nothing to do', async () => {
+    expect(await moved()).toBe(`host two gets copies of /srv/shop/web.conf, ${COMPOSE_FILE}, /srv/shop/.env`);
+    const events = cluster.history.filter((one) => /pass|load|: (stop|start|remove) shop-/.test(one));
+    expect([...new Set(events.map((one) => one.replace(/ of \w+$/, '')))]).toEqual([
+      ...['two: load an image', 'first pass', 'one: stop shop-web', 'one: stop shop-db', 'last pass'],
+      ...['two: start shop-db', 'two: start shop-web', 'one: remove shop-web', 'one: remove shop-db'],
+    ]);
+    expect(events.lastIndexOf('first pass of files')).toBeLessThan(events.indexOf('one: stop shop-web'));
+    expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['two', 'two']);
+    expect(cluster.files.two).toEqual(cluster.files.one);
+    expect(cluster.two.engine.volumes.get('data')).toMatchObject({
+      Labels: { 'com.docker.compose.project': 'shop' },
+    });
+    expect(cluster.one.events).toMatchObject([
+      { action: 'move', actorId: 'shop', attributes: { to: 'two' } },
+    ]);
+    await expectOnlyOn('two');
+    expect(JSON.stringify(await cluster.memory.range(ctx, keys.root))).not.toContain('top-secret');
+  });
+
+  it('gives a volume its labels although the new engine has seen it without them', async () => {
+    await cluster.two.engine.create(ctx, 'volumes', 'data', { Driver: 'openebs' });
+    await moved();
+    expect(cluster.two.engine.volumes.get('data')).toMatchObject({
+      Labels: { 'com.docker.compose.project': 'shop' },
+    });
+  });
+
+  it('leaves containers stopped that the user has stopped, also during the first pass', async () => {
+    const held = holdPass('first');
+    const begun = await begin();
+    const release = await held;
+    await cluster.one.engine.stop(ctx, 'shop-web');
+    release();
+    expect(await ended(begun)).toMatchObject({ state: 'succeeded' });
+    expect([cluster.running('two'), cluster.two.engine.containers.size]).toEqual([['shop-db'], 2]);
+  });
+
+  it('begins on any host, is the same move when it is repeated, and has nothing to do afterwards', async () => {
+    const held = holdPass('first');
+    const [first, second] = await Promise.all([begin({}, 'two'), begin()]);
+    expect(second.operation).toBe(first.operation);
+    await expect(begin({ node: 'one' })).rejects.toThrow('project shop is moving to host two');
+    (await held)();
+    expect(await ended(first)).toMatchObject({ state: 'succeeded' });
+    expect(await begin()).toEqual({ operation: null, notes: ['project shop is on host two already'] });
+    await expect(begin({ project: 'blog' })).rejects.toThrow(
+      'no host has containers of a Compose project blog',
+    );
+    await expect(begin({ project: '../x' })).rejects.toThrow('invalid project name');
+    expect(await ended(begin({ node: 'one' }))).toMatchObject({ state: 'succeeded' });
+    await expectOnlyOn('one');
+  });
+
+  it('takes the snapshots along, and a rollback works on the new host', async () => {
+    await takeSnapshot('good');
+    cluster.one.pull('db:2', '');
+    await cluster.one.up({ db: { ...db, image: 'db:2' }, web });
+    cluster.one.contents.set('data', 'migrated');
+    await moved();
+    const { two } = cluster;
+    two.engine.prune();
+    const configuration = configurationOf(file);
+    const { operation } = await two.service.rollBack(ctx, {
+      project: 'shop',
+      snapshot: 'good',
+      configuration,
+    });
+    await two.service.confirmFiles(ctx, 'shop', operation);
+    expect(await two.settled()).toMatchObject({ kind: 'project rollback', state: 'succeeded' });
+    expect(two.contents.get('data')).toBe('rows');
+    await expectOnlyOn('two');
+  });
+
+  it.each([
+    ['2001', 'will mean that of the project', false],
+    ['2003', 'will change to that one', true],
+  ])('finds its tag on an image of %s, and takes it only from an older one', async (year, said, isKept) => {
+    const { one, two } = cluster;
+    one.engine.imageFacts.set(one.engine.tags.get('db:1')!, { Created: '2002-01-01T00:00:00Z' });
+    const other = two.pull('db:1', 'other');
+    two.engine.imageFacts.set(other, { Created: `${year}-01-01T00:00:00Z` });
+    expect(await moved()).toContain(said);
+    expect(two.engine.tags.get('db:1') === other).toBe(isKept);
+    expect(two.engine.containers.get('shop-db')!.imageId).not.toBe(other);
+  });
+
+  it('copies no image that the new host has', async () => {
+    for (const reference of ['db:1', 'web:1']) cluster.two.pull(reference, '');
+    await moved();
+    expect(cluster.history).not.toContain('two: load an image');
+  });
+
+  it('does not expect a container to run there that was unhealthy here', async () => {
+    for (const { engine } of [cluster.one, cluster.two])
+      engine.troubles.set('shop-web', { State: { Running: true, Health: { Status: 'unhealthy' } } });
+    await moved();
+  });
+});
+
+describe('before anything stops, a move', () => {
+  const mount = (bind: string) => {
+    changeHostConfig('shop-db', { Binds: [...db.binds, bind] });
+  };
+  const publish = (port: number, protocol: string, HostIp = '127.0.0.1') => {
+    changeHostConfig('shop-web', {
+      PortBindings: { [`80/${protocol}`]: [{ HostIp, HostPort: String(port) }] },
+    });
+  };
+  const outsider = (node: Node, name: string, spec: JsonObject) =>
+    cluster[node].engine.create(ctx, 'containers', name, { Image: cluster[node].pull('other', ''), ...spec });
+
+  const obstacles: Record<string, () => unknown> = {
+    'it can write to /srv/uploads, which host two lacks': () => {
+      mount('/srv/uploads:/uploads');
+    },
+    'it mounts /srv/site, which has more than 1 MiB': () => {
+      mount('/srv/site:/site:ro');
+      cluster.files.one.set('/srv/site', LARGE);
+    },
+    'it uses /dev/ttyUSB0, which host two lacks': () => {
+      changeHostConfig('shop-db', { Devices: [{ PathOnHost: '/dev/ttyUSB0' }] });
+    },
+    '/tcp is in use on host two': async () => {
+      const server = createServer().listen(0, '127.0.0.1');
+      onTestFinished(() => void server.close());
+      await once(server, 'listening');
+      publish((server.address() as AddressInfo).port, 'tcp');
+    },
+    '/udp is in use on host two': async () => {
+      const socket = createSocket('udp4').bind(0, '127.0.0.1');
+      onTestFinished(() => void socket.close());
+      await once(socket, 'listening');
+      publish(socket.address().port, 'udp');
+    },
+    'needs the address 192.0.2.77, which does not exist on host two': () => {
+      publish(8080, 'tcp', '192.0.2.77');
+    },
+    'host two has a container with the name shop-db': () => outsider('two', 'shop-db', {}),
+    'host two has a project shop too': () =>
+      outsider('two', 'x', { Labels: { 'com.docker.compose.project': 'shop' } }),
+    'host two has another network with the name shop_default': () =>
+      cluster.two.engine.create(ctx, 'networks', 'shop_default', {}),
+    'host two lacks the external network proxy': async () => {
+      await cluster.one.engine.create(ctx, 'networks', 'proxy', {});
+      await cluster.one.engine.connect(ctx, 'proxy', 'shop-web', {});
+    },
+    'other containers use its volume data: stop report first': async () => {
+      await outsider('one', 'report', { HostConfig: { Binds: ['data:/data'] } });
+      await cluster.one.engine.start(ctx, 'report');
+    },
+    'host two has a local volume with the name assets': async () => {
+      await cluster.one.createVolume('assets', '');
+      const Labels = { 'com.docker.compose.project': 'blog' };
+      cluster.one.engine.volumes.set('assets', { Name: 'assets', Driver: 'openebs', Labels });
+      await cluster.two.engine.create(ctx, 'volumes', 'assets', { Driver: 'local' });
+      mount('assets:/assets:ro');
+    },
+    'shop-web uses the container vpn': () => {
+      changeHostConfig('shop-web', { NetworkMode: 'container:vpn' });
+    },
+    'its image db:1 is for arm64, but host two needs amd64': () =>
+      cluster.one.engine.imageFacts.set(cluster.one.engine.tags.get('db:1')!, { Architecture: 'arm64' }),
+    'its image db:1 was removed': () =>
+      cluster.one.engine.images.delete(cluster.one.engine.tags.get('db:1')!),
+    'host two has snapshots of another project shop': async () => {
+      await cluster.two.engine.create(ctx, 'volumes', 'v', {
+        Driver: 'local',
+        Labels: { 'com.docker.compose.project': 'shop' },
+      });
+      await cluster.two.service.snapshot(ctx, { project: 'shop', configuration: configurationOf(file) });
+      await cluster.two.settled();
+    },
+    'the setting CLUSTER_API of host one is off': () => restartWithoutApi('one'),
+    'the setting CLUSTER_API of host two is off': () => restartWithoutApi('two'),
+    'uses env_file, which only Compose on its host can resolve': () =>
+      cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: db.env } }'),
+    'cannot reach host two': () => cluster.away.add('two'),
+  };
+
+  function restartWithoutApi(node: Node): Promise<void> {
+    cluster.unshared.add(node);
+    cluster[node].process.die();
+    return cluster[node].start();
+  }
+
+  it.each(Object.entries(obstacles))('refuses even with --force: %s', async (text, prepare) => {
+    await prepare();
+    cluster.history.length = 0;
+    await expect(begin({ force: true })).rejects.toThrow(text);
+    expect([cluster.history, projectFiles('one')]).toEqual([[], []]);
+  });
+
+  const losses: Record<string, () => unknown> = {
+    'volume logs of the driver local is not copied: it gets a new one': () => {
+      mount('logs:/logs');
+      return cluster.one.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    },
+    'it can write to /srv/uploads, which is not copied': () => {
+      mount('/srv/uploads:/uploads');
+      for (const files of Object.values(cluster.files)) files.set('/srv/uploads', '');
+    },
+    [`${COMPOSE_FILE} is different on host two, and is not overwritten`]: () =>
+      cluster.files.two.set(COMPOSE_FILE, 'older'),
+  };
+
+  it.each(Object.entries(losses))('needs --force, and then names it: %s', async (text, prepare) => {
+    await prepare();
+    const before = new Map(cluster.files.two);
+    await expect(begin()).rejects.toThrow(new RegExp(`${text}[^]*use --force`));
+    expect(await moved({ force: true })).toContain(text);
+    for (const [path, content] of before) expect(cluster.files.two.get(path)).toBe(content);
+  });
+
+  it("accepts Docker's socket and a volume on NFS, and names a label that binds it to the old host", async () => {
+    changeHostConfig('shop-db', { Binds: ['/var/run/docker.sock:/s', 'nfs:/nfs'] });
+    cluster.files.two.set('/var/run/docker.sock', '');
+    await cluster.one.engine.create(ctx, 'volumes', 'nfs', {
+      Driver: 'local',
+      Options: { device: ':/export' },
+    });
+    const container = cluster.one.engine.containers.get('shop-db')!;
+    container.spec = {
+      ...container.spec,
+      Labels: { ...asObject(container.spec['Labels']), 'openebs.node': 'one' },
+    };
+    expect(await moved()).toContain('shop-db has the label openebs.node=one');
+    expect(cluster.two.engine.volumes.get('nfs')).toMatchObject({ DriverOpts: { device: ':/export' } });
+  });
+
+  const meanwhile: Record<string, () => unknown> = {
+    'somebody has created or removed shop-db': () => cluster.one.up({ db: { ...db, password: 'new' }, web }),
+    'host two has a container with the name shop-web': () =>
+      outsider('two', 'shop-web', { HostConfig: { RestartPolicy: { Name: 'no' } } }),
+  };
+
+  it.each(Object.entries(meanwhile))(
+    'finds what has changed during the first pass: %s',
+    async (text, change) => {
+      const held = holdPass('first');
+      const begun = await begin();
+      const release = await held;
+      await change();
+      const others = cluster.two.engine.containers.size;
+      release();
+      const { error, remark } = await ended(begun);
+      expect([error, remark]).toEqual([expect.stringContaining(text), 'project shop stays on host one']);
+      expect(cluster.history.filter((one) => one.includes('stop'))).toEqual([]);
+      expect(cluster.two.engine.containers.size).toBe(others);
+    },
+  );
+});
+
+describe('a project runs on its old host again', () => {
+  const failures: Record<string, () => unknown> = {
+    'cannot create shop-web': () => (cluster.two.engine.failing = 'create shop-web'),
+    'cannot start shop-web': () => (cluster.two.engine.failing = 'start shop-web'),
+    'container shop-web has exited with code 3': () => cluster.two.engine.troubles.set('shop-web', EXITED),
+    'container shop-web keeps restarting': () =>
+      cluster.two.engine.troubles.set('shop-web', { RestartCount: 8 }),
+    'container shop-web is unhealthy': () =>
+      cluster.two.engine.troubles.set('shop-web', {
+        State: { Running: true, Health: { Status: 'unhealthy' } },
+      }),
+  };
+
+  it.each(Object.entries(failures))('if it does not start there: %s', async (text, prepare) => {
+    const ids = () => [...cluster.one.engine.containers.values()].map(({ id }) => id);
+    const before = ids();
+    prepare();
+    const { state, error, remark } = await ended(begin());
+    expect([state, error]).toEqual(['failed', `project shop does not start on host two: ${text}`]);
+    expect(remark).toMatch(
+      /^project shop runs on host one again\. Host two now stores data, files, .*project move shop one/,
+    );
+    expect([ids(), cluster.files.two.has(COMPOSE_FILE)]).toEqual([before, false]);
+    await expectOnlyOn('one');
+    cluster.two.engine.failing = '';
+    cluster.two.engine.troubles.clear();
+    await moved();
+    await expectOnlyOn('two');
+  });
+
+  it('and gets its volumes back with one more stop', async () => {
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await ended(begin());
+    cluster.history.length = 0;
+    await moved({ node: 'one' });
+    expect(cluster.history.filter((one) => /pass of data|shop-db$/.test(one))).toEqual([
+      'first pass of data',
+      'one: stop shop-db',
+      'last pass of data',
+      'one: start shop-db',
+    ]);
+    expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['one', 'one']);
+    await expectOnlyOn('one');
+  });
+
+  it('also if a prune has removed its stopped containers and its network', async () => {
+    cluster.inPass = (pass) => {
+      if (pass === 'last') pruneOldHost();
+    };
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    expect((await ended(begin())).error).toContain('does not start on host two');
+    await expectOnlyOn('one');
+  });
+
+  it('when the new host has removed it, even if it refuses that at first', async () => {
+    const { engine } = cluster.two;
+    engine.troubles.set('shop-web', EXITED);
+    engine.failing = 'remove shop-db';
+    const begun = await begin();
+    await untilSaid(begun, 'remark', 'may run on host two');
+    engine.failing = '';
+    await ended(begun);
+    await expectOnlyOn('one');
+  });
+
+  it('and the new host keeps a volume of another driver, whose data both hosts may share', async () => {
+    changeHostConfig('shop-db', { Binds: [...db.binds, 'logs:/logs', 'cloud:/cloud'] });
+    await cluster.one.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    await cluster.one.engine.create(ctx, 'volumes', 'cloud', { Driver: 'other' });
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await ended(begin({ force: true }));
+    expect([...cluster.two.engine.volumes.keys()]).toEqual(['data', 'files', 'cloud']);
+  });
+
+  it('if the host on which the move of a volume waits is removed', async () => {
+    const held = holdPass('last');
+    const begun = await begin();
+    await held;
+    const { operations } = cluster.one.process;
+    const { id } = (await operations.list(ctx)).find(({ subject }) => subject === 'data')!;
+    await operations.change(ctx, id, (now) => ({ ...now, node: 'removed', canCancel: false }));
+    expect((await ended(begun)).error).toBe('the move of volume data was canceled');
+    await expectOnlyOn('one');
+  });
+
+  it('with the restart policy that it had', async () => {
+    const RestartPolicy = { Name: 'on-failure', MaximumRetryCount: 3 };
+    changeHostConfig('shop-db', { RestartPolicy });
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await ended(begin());
+    expect(policiesOn('one')).toContainEqual(RestartPolicy);
+  });
+
+  it.each(['first', 'last'] as const)('if the %s pass of a volume fails', async (failing) => {
+    cluster.inPass = (pass, volume) => {
+      if (pass === failing && volume === 'files') throw new AppError('no_space', 'the pool is full');
+    };
+    expect(await ended(begin())).toMatchObject({ state: 'failed', error: 'the pool is full' });
+    expect(cluster.history.includes('one: stop shop-db')).toBe(failing === 'last');
+    await expectOnlyOn('one');
+  });
+
+  it.each(['first', 'last'] as const)('if the move is canceled in the %s pass', async (pass) => {
+    const held = holdPass(pass);
+    const begun = await begin();
+    await held;
+    await cluster.two.process.operations.cancel(ctx, begun.operation!);
+    expect(await ended(begun)).toMatchObject({ state: 'canceled' });
+    expect(await cluster.storedOn('data')).toBe('one');
+    await expectOnlyOn('one');
+  });
+
+  it('if the new host cannot store a volume', async () => {
+    cluster.refusal = 'host two is drained';
+    expect(await ended(begin())).toMatchObject({ state: 'failed', error: 'host two is drained' });
+    await expectOnlyOn('one');
+  });
+
+  it('without waiting for a new host that is lost in the last pass', async () => {
+    cluster.inPass = (pass) => {
+      if (pass === 'first') return;
+      cluster.away.add('two');
+      throw new AppError('conflict', 'host two is unavailable');
+    };
+    expect(await ended(begin())).toMatchObject({ error: 'host two is unavailable' });
+    expect(cluster.running('one')).toEqual(BOTH);
+  });
+
+  it.each(['answers again', 'has left the cluster'])(
+    'only when a new host that may run it %s',
+    async (how) => {
+      cluster.onEvent = (event) => event === 'two: start shop-db' && cluster.away.add('two');
+      const begun = await begin();
+      const { operations } = cluster.one.process;
+      await untilSaid(begun, 'error', 'cannot reach host two');
+      await operations.cancel(ctx, begun.operation!);
+      await untilSaid(begun, 'remark', 'may run on host two, so it stays stopped here');
+      expect([cluster.running('one'), cluster.running('two')]).toEqual([[], ['shop-db']]);
+      if (how === 'answers again') cluster.away.clear();
+      else {
+        cluster.two.engine.containers.clear();
+        await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('two') }] });
+      }
+      expect(await ended(begun)).toMatchObject({ state: 'canceled' });
+      expect([cluster.running('one'), cluster.running('two')]).toEqual([BOTH, []]);
+    },
+  );
+});
+
+describe('a plugin that is killed', () => {
+  /** Kills the plugin of the old host at a fail point of a move, and lets the next process finish. */
+  async function killAt(point: FailPoint): Promise<void> {
+    const { one } = cluster;
+    one.host.atPoint = (reached) => reached === point;
+    await one.process.call(begin);
+    await one.process.died;
+    one.host.atPoint = null;
+    await one.start();
+    await one.settled();
+  }
+
+  it.each<FailPoint>([
+    'after project has sent an image',
+    'after project has begun an operation',
+    'after project has stopped a container',
+    'after project move: copying the last changes',
+    'after project has created a container',
+    'after project has started a container',
+    'after project has left its host',
+    'after project has sent a snapshot',
+    'after project move: cleaning up the old host',
+  ])('%s finishes the move, with its snapshots', async (point) => {
+    await takeSnapshot('good');
+    await killAt(point);
+    await expectOnlyOn('two');
+    expect((await cluster.two.service.describe(ctx, 'shop')).snapshots).toMatchObject([{ name: 'good' }]);
+  });
+
+  it.each<FailPoint>(['after project has started a container', 'after project has cleared the new host'])(
+    '%s finishes the way back',
+    async (point) => {
+      cluster.two.engine.troubles.set('shop-web', EXITED);
+      await killAt(point);
+      await expectOnlyOn('one');
+    },
+  );
+
+  it.each(['succeeded', 'canceled'])(
+    'keeps an update and files that the new host has got meanwhile, in a move that has %s',
+    async (state) => {
+      const { one, two, files } = cluster;
+      one.host.atPoint = (point) => point === 'after project move: starting the containers';
+      const { operation } = await one.process.call(begin);
+      await one.process.died;
+      one.host.atPoint = null;
+      await two.up({ db: { ...db, password: 'new' }, web });
+      two.engine.troubles.set('shop-web', { RestartCount: 8 });
+      files.two.set(COMPOSE_FILE, 'updated');
+      if (state === 'canceled') await two.process.operations.cancel(ctx, operation!);
+      await one.start();
+      expect(await one.settled()).toMatchObject({ state });
+      expect([cluster.running('one'), cluster.running('two')]).toEqual([[], BOTH]);
+      expect(files.two.get(COMPOSE_FILE)).toBe('updated');
+    },
+  );
+
+  it.each(['none', 'the first step'])(
+    'and finds older records with %s of the move, never runs it twice',
+    async (kept) => {
+      const { one, memory } = cluster;
+      one.host.atPoint = (point) => point === 'after project move: starting the containers';
+      const { operation } = await one.process.call(begin);
+      const key = keys.operation(operation!);
+      await one.process.died;
+      one.host.atPoint = null;
+      const older = {
+        ...(JSON.parse((await memory.get(ctx, key))!.value) as object),
+        step: '',
+        checkpoint: undefined,
+      };
+      await memory.transact(ctx, {
+        if: [],
+        then: [kept === 'none' ? { delete: key } : { put: key, value: JSON.stringify(older) }],
+      });
+      await one.start();
+      if (kept === 'none') {
+        await expect(begin({ node: 'one' })).rejects.toThrow(
+          'the move of project shop to host two is not finished',
+        );
+        await begin();
+      }
+      expect(await one.settled()).toMatchObject({ state: 'succeeded' });
+      await expectOnlyOn('two');
+    },
+  );
+});
+
+it('a container that restarts once, or whose health is not known yet, gets time', async () => {
+  const { engine } = cluster.one;
+  const { containers } = await observeContainers(ctx, { engine, records: stub({}) }, 'shop');
+  const states = [
+    { Restarting: true },
+    { Health: { Status: 'starting' } },
+    { Health: { Status: 'healthy' } },
+  ];
+  vi.spyOn(engine, 'inspect').mockImplementation(() =>
+    Promise.resolve({ State: { Running: true, ...states.shift() } }),
+  );
+  await untilSettled(ctx, engine, containers.slice(0, 1), 0);
+  expect(states).toEqual([]);
+});

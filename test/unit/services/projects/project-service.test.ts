@@ -1,0 +1,1061 @@
+/** Snapshots and rollbacks of a project, with an engine and volumes in memory. */
+import { once } from 'node:events';
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
+import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { asObject } from '../../../../src/lib/json.js';
+import type {
+  BegunRollback,
+  PreparedUpdate,
+  ProjectUpdateRequest,
+} from '../../../../src/services/projects/project-requests.js';
+import { HANDOVER } from '../../../../src/services/projects/snapshot-kind.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { type ComposeFile, configurationOf, ProjectHost } from '../../../fakes/project-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+
+const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
+const web = {
+  image: 'web:latest',
+  binds: ['files:/files'],
+  dependsOn: 'db',
+  networks: ['shop_default', 'shop_front'],
+};
+const first: ComposeFile = { db, web, mail: { image: 'db:1' } };
+/** Changes db, drops mail and a network, and adds a service with a volume and a network. */
+const second: ComposeFile = {
+  db: { ...db, image: 'db:2' },
+  web: { ...web, networks: ['shop_default'] },
+  cache: { image: 'db:2', binds: ['cache:/data'], networks: ['shop_back'] },
+};
+
+let shop: ProjectHost;
+
+async function openShop(): Promise<void> {
+  shop = new ProjectHost();
+  await shop.start();
+  shop.pull('db:1', '');
+  shop.pull('web:latest', 'old');
+  await shop.createVolume('data', 'old rows');
+  await shop.createVolume('files', 'old files');
+  await shop.up(first);
+}
+
+beforeEach(openShop);
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await shop.host.close();
+});
+
+const beginSnapshot = (name?: string, file = first) =>
+  shop.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
+const beginWithoutFiles = (snapshot: string, file = second) =>
+  shop.service.rollBack(ctx, { project: 'shop', snapshot, configuration: configurationOf(file) });
+async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
+  const begun = await beginWithoutFiles(snapshot, file);
+  await shop.service.confirmFiles(ctx, 'shop', begun.operation);
+  return begun;
+}
+/** Lets each wait of an operation for the command or for Compose run out. */
+function skipWaits(): void {
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
+}
+const beginUpdate = (file: ComposeFile, more: Partial<ProjectUpdateRequest> = {}) => {
+  const request = {
+    project: 'shop',
+    starts: Object.keys(file),
+    recreatesAll: false,
+    keep: 5,
+    maxHoldMs: 30_000,
+    ...more,
+  };
+  return shop.service.prepareUpdate(ctx, { ...request, configuration: configurationOf(file) });
+};
+
+async function succeeded<Begun>(begin: Promise<Begun>): Promise<Begun> {
+  const begun = await begin;
+  expect((await shop.settled()) ?? { state: 'succeeded', error: '' }).toMatchObject({
+    state: 'succeeded',
+    error: '',
+  });
+  return begun;
+}
+
+async function update(): Promise<void> {
+  shop.pull('db:2', '');
+  shop.pull('web:latest', 'new');
+  await shop.createVolume('cache', 'cached');
+  await shop.up(second);
+  shop.engine.networks.delete('shop_front');
+  shop.engine.tags.delete('db:1');
+  shop.engine.prune();
+  shop.contents.set('data', 'new rows').set('files', 'new files');
+}
+
+/** All that a rollback must bring back. */
+function stateOf() {
+  const { containers, networks, tags } = shop.engine;
+  const described = [...containers.values()].map(({ name, imageId, isRunning, networks: joined, spec }) => {
+    return [
+      name,
+      {
+        imageId,
+        isRunning,
+        networks: [...joined.keys()].toSorted(),
+        env: spec['Env'],
+        restart: asObject(spec['HostConfig'])['RestartPolicy'],
+      },
+    ] as const;
+  });
+  return {
+    containers: Object.fromEntries(described),
+    networks: [...networks.keys()].toSorted(),
+    web: tags.get('web:latest'),
+    data: [shop.contents.get('data'), shop.contents.get('files')],
+  };
+}
+
+const snapshotNames = async () =>
+  (await shop.service.describe(ctx, 'shop')).snapshots.map(({ name }) => name);
+const namesInVolume = (volume: string) =>
+  (shop.snapshots.get(volume) ?? []).map(({ snapshot }) => snapshot.name);
+const keptTags = () => shop.engine.tagsOf(ctx, 'openebs-kept');
+const nameOf = (prepared: PreparedUpdate) =>
+  'snapshot' in prepared ? prepared.snapshot.name : prepared.skipped;
+const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
+  expect(files).toEqual(configurationOf(file).files);
+};
+const fillPool = () => {
+  shop.beforeVolumeWork = () => Promise.reject(new AppError('no_space', 'pool default is full'));
+};
+
+describe('a rollback', () => {
+  it('brings back data, pruned images, tags, services and networks, and can be undone', async () => {
+    shop.engine.containers.get('shop-mail')!.isRunning = false;
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const after = stateOf();
+    const begun = await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expectFiles(begun, first);
+    expect(await shop.up(first)).toEqual([]);
+
+    shop.engine.tags.delete('db:2');
+    shop.engine.prune();
+    shop.contents.set('cache', 'changed since');
+    expectFiles(await succeeded(beginRollback(begun.keptAs, first)), second);
+    expect(stateOf()).toEqual(after);
+    expect(shop.contents.get('cache')).toBe('cached');
+  });
+
+  it('keeps containers that did not change, and stops and starts in the order of the dependencies', async () => {
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    shop.engine.changes.length = 0;
+    await succeeded(beginRollback('good', first));
+    expect(shop.engine.changes.filter((change) => /shop-(db|web)/.test(change))).toEqual([
+      ...['restart shop-web no'],
+      ...['stop shop-web', 'stop shop-db', 'remove shop-web', 'create shop-web', 'connect shop-web'],
+      ...['start shop-db', 'start shop-web'],
+    ]);
+  });
+
+  it('waits for a database that a service needs only through one that has ended', async () => {
+    const chain = { db, migrate: { image: 'db:1', dependsOn: 'db' }, web: { ...web, dependsOn: 'migrate' } };
+    await shop.up(chain);
+    shop.engine.containers.get('shop-migrate')!.isRunning = false;
+    await succeeded(beginSnapshot('good', chain));
+    const start = shop.engine.start.bind(shop.engine);
+    vi.spyOn(shop.engine, 'start').mockImplementation(async (_ctx, name) => {
+      if (name === 'shop-db') await setImmediate();
+      await start(ctx, name);
+    });
+    shop.engine.changes.length = 0;
+    await succeeded(beginRollback('good', chain));
+    expect(shop.engine.changes.filter((change) => change.startsWith('start'))).toEqual([
+      'start shop-db',
+      'start shop-web',
+    ]);
+  });
+
+  it.for(['stays', 'is removed'])(
+    'gives no tag to the outdated image of a container that %s',
+    async (fate) => {
+      const file = { ...first, tools: { image: web.image, dependsOn: 'web' } };
+      await shop.up(file);
+      const tools = { ...shop.engine.containers.get('shop-tools')!, isRunning: false };
+      const good = shop.pull(web.image, 'good');
+      await shop.up(first);
+      shop.engine.containers.set(tools.name, tools);
+      shop.pull(web.image, 'bad');
+      await succeeded(beginSnapshot('good', file));
+      if (fate === 'is removed') shop.engine.containers.clear();
+      await succeeded(beginRollback('good', file));
+      expect(shop.engine.tags.get(web.image)).toBe(good);
+      expect(shop.engine.containers.get(tools.name)?.imageId).toBe(tools.imageId);
+    },
+  );
+
+  it('works after "compose down -v", from the trash', async () => {
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    for (const objects of [shop.engine.containers, shop.engine.networks, shop.engine.volumes])
+      objects.clear();
+    for (const name of ['data', 'files']) await shop.process.service.remove(ctx, name);
+    expect((await shop.service.describe(ctx, 'shop')).source.files).toEqual(['/srv/shop/compose.yaml']);
+    await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expect(await shop.engine.labeledVolumes(ctx, 'shop')).toEqual(['data', 'files']);
+  });
+
+  const outsider = async (name: string) => {
+    await shop.engine.create(ctx, 'containers', name, {
+      Image: 'db:2',
+      HostConfig: { Binds: ['data:/data'] },
+    });
+    await shop.engine.start(ctx, name);
+  };
+  it.for<[string, () => unknown]>([
+    ['image db:1 with the ID', () => shop.engine.images.delete([...shop.engine.images.keys()][0]!)],
+    ['the snapshot files@good was removed', () => shop.snapshots.delete('files')],
+    ['stop backup first', () => outsider('backup')],
+    ['has the name shop-mail', () => outsider('shop-mail')],
+  ])('changes nothing, and says: %s', async ([message, cause]) => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    await cause();
+    shop.engine.changes.length = 0;
+    await expect(beginRollback('good')).rejects.toThrow(message);
+    expect(shop.engine.changes).toEqual([]);
+    expect(await snapshotNames()).toEqual(['good']);
+  });
+
+  it('starts the newer containers again if the pool is full', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const [after, tags] = [stateOf(), await keptTags()];
+    fillPool();
+    await beginRollback('good');
+    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
+    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+    expect(shop.host.ownEvents.at(-1)).toEqual({
+      type: 'operation',
+      action: 'fail',
+      actorId: 'shop',
+      attributes: { kind: 'project rollback', error: 'pool default is full' },
+    });
+  });
+
+  it('copies while the project runs, and can be canceled then', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const [after, tags] = [stateOf(), await keptTags()];
+    // The host has written no record, and would count as removed from its cluster.
+    vi.spyOn(VolumeRecords.prototype, 'isOfCluster').mockReturnValue(true);
+    const copying = Promise.withResolvers<undefined>();
+    shop.whileCopying = (signal) => {
+      copying.resolve(undefined);
+      return once(signal, 'abort');
+    };
+    const { operation } = await beginRollback('good');
+    await copying.promise;
+    await shop.process.operations.cancel(ctx, operation);
+    expect(await shop.settled()).toMatchObject({ state: 'canceled' });
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+  });
+
+  it('changes no data if Compose has replaced a container during the copy', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    shop.whileCopying = () => shop.up({ ...second, db: { ...db, image: 'db:2', password: 'other' } });
+    await beginRollback('good');
+    expect((await shop.settled())?.error).toContain('somebody has created shop-db while the rollback');
+    expect([stateOf().data, await snapshotNames()]).toEqual([['new rows', 'new files'], ['good']]);
+  });
+
+  it('is in the journal, like a snapshot and its removal', async () => {
+    await succeeded(beginSnapshot('good'));
+    const { keptAs } = await succeeded(beginRollback('good'));
+    await shop.service.remove(ctx, 'shop', 'good');
+    expect(shop.events.map(({ type, action, actorId }) => `${type} ${action} ${actorId}`)).toEqual([
+      'project snapshot shop@good',
+      `project snapshot shop@${keptAs}`,
+      'project rollback shop@good',
+      'project destroy shop@good',
+    ]);
+  });
+
+  it('that ends with half a project keeps the newer data, and the same command finishes it', async () => {
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const after = stateOf();
+    shop.engine.failing = 'create shop-web';
+    const { keptAs } = await beginRollback('good');
+    expect((await shop.settled())?.error).toContain('repeat the command');
+    expect([...shop.engine.containers.values()].filter(({ isRunning }) => isRunning)).toEqual([]);
+    await beginRollback('good');
+    await shop.settled();
+    shop.engine.failing = '';
+    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs });
+    expect(stateOf()).toEqual(before);
+    await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+  });
+
+  it('without room for a copy says that it has used up the snapshot, and has a way back', async () => {
+    await succeeded(beginSnapshot('good'));
+    const before = stateOf();
+    await update();
+    const after = stateOf();
+    shop.exchanges = ['data'];
+    const { keptAs, operation } = await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expect((await shop.service.deps.operations.get(ctx, operation)).remark).toMatch(
+      /so data@good became the live data/,
+    );
+    await expect(beginRollback('good')).rejects.toThrow(
+      'a rollback without room for a copy has made it the live data',
+    );
+    shop.room = 0;
+    await expect(beginUpdate(second)).rejects.toThrow(new RegExp(`project rm shop .*${keptAs}`));
+    const back = await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+    await succeeded(beginRollback(back.keptAs));
+    expect(stateOf()).toEqual(before);
+  });
+
+  it('that has failed after it used up a snapshot can be repeated', async () => {
+    await succeeded(beginSnapshot('good'));
+    const before = stateOf();
+    await update();
+    const after = stateOf();
+    shop.exchanges = ['data'];
+    shop.engine.failing = 'create shop-web';
+    const { keptAs } = await beginRollback('good');
+    await shop.settled();
+    shop.engine.failing = '';
+    expect(await succeeded(beginRollback('good'))).toMatchObject({
+      firstKeptAs: keptAs,
+      volumes: ['files'],
+      unchangedVolumes: ['data'],
+      skippedVolumes: [],
+    });
+    expect(stateOf()).toEqual(before);
+    await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+  });
+
+  it('leaves the volume of another project alone', async () => {
+    shop.engine.volumes.set('files', {
+      Driver: 'openebs',
+      Labels: { 'com.docker.compose.project': 'cloud' },
+    });
+    const { snapshot } = await succeeded(beginSnapshot('good'));
+    expect(snapshot.notes).toEqual([expect.stringContaining('not kept: volume files')]);
+    await update();
+    await succeeded(beginRollback('good'));
+    expect(stateOf().data).toEqual(['old rows', 'new files']);
+  });
+
+  it('that is repeated while it runs is the same rollback', async () => {
+    await succeeded(beginSnapshot('good'));
+    const gate = Promise.withResolvers<undefined>();
+    shop.beforeVolumeWork = () => gate.promise;
+    expect(await beginRollback('good')).toEqual(await beginRollback('good'));
+    gate.resolve(undefined);
+    await shop.settled();
+  });
+});
+
+const listed = async () => (await shop.service.list(ctx))[0]!.snapshots;
+const problems = async () => (await shop.service.problems(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
+const volumeNames = () =>
+  shop.service.deps.records
+    .volumes()
+    .map(({ name }) => name)
+    .toSorted();
+const inTrash = () =>
+  shop.process.trashService
+    .list()
+    .map(({ name }) => name)
+    .toSorted();
+const purge = (id: string) => shop.process.trashService.remove(ctx, id, { now: true });
+
+/** Runs `down -v` and `up`, which creates new volumes with the same names. */
+async function replaceVolumes(): Promise<void> {
+  await shop.downWithVolumes();
+  await shop.createVolume('data', 'new rows');
+  await shop.createVolume('files', 'new files');
+  await shop.up(first);
+}
+
+describe('a rollback after new volumes have taken the names', () => {
+  beforeEach(() => succeeded(beginSnapshot('good')));
+
+  it('sets them aside outside of the trash, and its way back returns to them, again and again', async () => {
+    const labels = { 'com.docker.compose.project': 'shop' };
+    await replaceVolumes();
+    shop.engine.volumes.set('data', { Driver: 'openebs', Labels: { ...labels, hash: 'of newer files' } });
+    const { keptAs, setAside, volumes } = await succeeded(beginRollback('good', first));
+    expect([stateOf().data, volumes, inTrash()]).toEqual([['old rows', 'old files'], ['data', 'files'], []]);
+    expect(setAside.map(({ newName }) => shop.contents.get(newName))).toEqual(['new rows', 'new files']);
+    expect(volumeNames()).toEqual(['data', `data-${keptAs}`, 'files', `files-${keptAs}`]);
+    expect(shop.engine.volumes.get('data')?.['Labels']).toEqual(labels);
+    expect(shop.engine.usersOf('data')).toEqual(['shop-db']);
+
+    shop.contents.set('data', 'written after the rollback');
+    const back = await succeeded(beginRollback(keptAs, first));
+    expect(stateOf().data).toEqual(['new rows', 'new files']);
+    await succeeded(beginRollback(back.keptAs, first));
+    expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
+    expect((await listed()).map(({ usable }) => usable)).toEqual(['yes', 'yes', 'yes', 'yes']);
+  });
+
+  it('leaves the volumes that it has set aside when its snapshot is removed', async () => {
+    await replaceVolumes();
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    await shop.service.remove(ctx, 'shop', keptAs);
+    expect([namesInVolume('data'), namesInVolume(`data-${keptAs}`)]).toEqual([['good'], []]);
+    expect(shop.contents.get(`data-${keptAs}`)).toBe('new rows');
+  });
+
+  it('changes nothing and advises no removal if one of the former volumes is no longer in the trash', async () => {
+    await replaceVolumes();
+    await purge(shop.process.trashService.list().find(({ name }) => name === 'files')!.id);
+    shop.engine.changes.length = 0;
+    await expect(beginRollback('good', first)).rejects.toThrow(
+      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\); [^;]*volume restore \w+ data-good"$/,
+    );
+    expect([shop.engine.changes, inTrash(), volumeNames()]).toEqual([[], ['data'], ['data', 'files']]);
+  });
+
+  it('finds a former volume that the user has restored under another name', async () => {
+    await replaceVolumes();
+    await shop.restoreVolume(
+      shop.process.trashService.list().find(({ name }) => name === 'data')!.id,
+      'look',
+    );
+    await succeeded(beginRollback('good', first));
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+  });
+
+  it('leaves a volume alone that has the name which it would give to the former one', async () => {
+    await replaceVolumes();
+    await shop.createVolume('data-good', 'a clone');
+    await succeeded(beginRollback('good', first));
+    expect([stateOf().data, shop.contents.get('data-good')]).toEqual([['old rows', 'old files'], 'a clone']);
+  });
+
+  it('takes no volume from a stopped container outside of the project', async () => {
+    await replaceVolumes();
+    await shop.engine.create(ctx, 'containers', 'tool', {
+      Image: 'db:1',
+      HostConfig: { Binds: ['files:/f'] },
+    });
+    await expect(beginRollback('good', first)).rejects.toThrow('outside of the project have it: tool');
+    expect(inTrash()).toEqual(['data', 'files']);
+  });
+
+  it('needs no room for snapshots of the volumes that it sets aside, nor does its way back', async () => {
+    await replaceVolumes();
+    [shop.room, shop.exchanges] = [0, ['data-good', 'files-good']];
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    expect([stateOf().data, namesInVolume(`data-${keptAs}`)]).toEqual([['old rows', 'old files'], []]);
+    expect((await shop.settled())?.remark).toContain('no room for a snapshot of the newer volume data');
+    expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
+
+    shop.contents.set('data', 'written after the rollback');
+    await shop.removeVolume(`files-${keptAs}`);
+    const back = await succeeded(beginRollback(keptAs, first));
+    expect(back).toMatchObject({ volumes: [], unchangedVolumes: ['data', 'files'], skippedVolumes: [] });
+    expect(stateOf().data).toEqual(['new rows', 'new files']);
+    // Now they are in place.
+    await succeeded(beginRollback(keptAs, first));
+    await succeeded(beginRollback(back.keptAs, first));
+    expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
+  });
+
+  it('refuses a local volume with the name, which would hide the data', async () => {
+    await shop.downWithVolumes();
+    await shop.engine.create(ctx, 'volumes', 'files', { Driver: 'local' });
+    await expect(beginRollback('good', first)).rejects.toThrow('volume import --recreate files');
+    expect(inTrash()).toEqual(['data', 'files']);
+  });
+});
+
+describe('a volume that no container had at the snapshot', () => {
+  let id = '';
+  beforeEach(async () => {
+    shop.engine.containers.delete('shop-db');
+    await succeeded(beginSnapshot('good'));
+    id = await shop.removeVolume('data');
+    await shop.createVolume('data', 'new rows');
+    await shop.up(first);
+  });
+
+  it('is rolled back too', async () => {
+    expect(await succeeded(beginRollback('good', first))).toMatchObject({
+      volumes: ['data', 'files'],
+      skippedVolumes: [],
+    });
+    expect(shop.contents.get('data')).toBe('old rows');
+  });
+
+  it('is reported as skipped if it is gone', async () => {
+    await purge(id);
+    expect(await listed()).toMatchObject([
+      { usable: 'yes', warnings: [expect.stringContaining('skips it')] },
+    ]);
+    expect(await succeeded(beginRollback('good', first))).toMatchObject({
+      volumes: ['files'],
+      skippedVolumes: ['data'],
+      setAside: [],
+    });
+    expect(shop.contents.get('data')).toBe('new rows');
+  });
+});
+
+describe('a snapshot that cannot be used', () => {
+  const pruneAll = () => {
+    for (const tag of [...shop.engine.tags.keys()].filter((one) => one.startsWith('openebs-')))
+      shop.engine.tags.delete(tag);
+    shop.engine.prune();
+  };
+
+  it('says so after a prune, with the pull and the rollbacks that still work', async () => {
+    const old = shop.engine.tags.get('web:latest')!;
+    shop.engine.imageFacts.set(old, { RepoDigests: ['openebs-kept@sha256:1', 'web@sha256:2'] });
+    await succeeded(beginSnapshot('good'));
+    expect([(await listed())[0]?.usable, await problems()]).toEqual(['yes', []]);
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    pruneAll();
+    const advice = /"docker pull web@sha256:2".*snapshot rollback --restart data@good.*--restart files@good/;
+    expect(await listed()).toMatchObject([{ usable: 'no', intactParts: ['data@good', 'files@good'] }]);
+    expect(await problems()).toEqual([expect.stringMatching(advice)]);
+    await expect(beginRollback('good', first)).rejects.toThrow(advice);
+    shop.engine.images.set(old, {});
+    await succeeded(beginRollback('good', first));
+  });
+
+  it('says how to save its volumes from the trash, and advises no rollback of a volume that the project does not use', async () => {
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    await replaceVolumes();
+    pruneAll();
+    const [, id = '', name = ''] = /volume restore (\w+) (data.*?)"/.exec((await problems()).join()) ?? [];
+    await shop.restoreVolume(id, name);
+    expect(await listed()).toMatchObject([{ usable: 'no', intactParts: [] }]);
+    await expect(beginRollback('good', first)).rejects.toThrow('that data is in data-good@good');
+  });
+
+  it('says so also if it was taken without containers', async () => {
+    shop.engine.containers.clear();
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    pruneAll();
+    await expect(beginRollback('good', first)).rejects.toThrow('its image web:latest with the ID');
+  });
+
+  it('is reported if it has the state before a rollback, also while its volume is only in the trash', async () => {
+    await succeeded(beginSnapshot('good'));
+    await replaceVolumes();
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    const id = await shop.removeVolume(`data-${keptAs}`);
+    expect(await problems()).toEqual([
+      expect.stringMatching(/before the last rollback, is at risk: its volume data is in the trash/),
+    ]);
+    await purge(id);
+    expect(await problems()).toEqual([expect.stringContaining('before the last rollback, cannot be used')]);
+  });
+
+  it('is listed with the part that it lacks, and is no problem once a newer one exists', async () => {
+    await succeeded(beginSnapshot('one'));
+    shop.snapshots.delete('files');
+    await succeeded(beginSnapshot('two'));
+    expect(await listed()).toMatchObject([
+      { usable: 'no', obstacles: ['the snapshot files@one was removed'], intactParts: ['data@one'] },
+      { usable: 'yes', obstacles: [] },
+    ]);
+    expect(await problems()).toEqual([]);
+  });
+
+  it('is not called usable while the host of a volume does not answer', async () => {
+    await succeeded(beginSnapshot('good'));
+    vi.spyOn(shop.service.deps.snapshots, 'list').mockRejectedValue(
+      new AppError('unavailable', 'host b is away'),
+    );
+    expect(await listed()).toMatchObject([{ usable: 'unknown' }]);
+    await expect(beginRollback('good')).rejects.toMatchObject({ code: 'unavailable' });
+  });
+});
+
+describe('a rollback whose command was killed', () => {
+  let begun: BegunRollback;
+  beforeEach(async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    skipWaits();
+    begun = await beginWithoutFiles('good');
+    await shop.settled();
+    shop.contents.set('data', 'written since');
+  });
+  const remedy = 'docker openebs project rollback shop good';
+
+  it('has failed and is a problem until the next command has restored the files, and only these', async () => {
+    expect((await shop.settled())?.state).toBe('failed');
+    expect((await shop.settled())?.error).toContain(remedy);
+    expect(await problems()).toEqual([expect.stringContaining(`restore the files: ${remedy}`)]);
+    expect(await succeeded(beginRollback('good'))).toEqual({ ...begun, lacksOnlyFiles: true });
+    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+    await succeeded(beginRollback('good'));
+    expect(shop.contents.get('data')).toBe('old rows');
+  });
+
+  it('stays a problem after its operation is forgotten, and after a snapshot', async () => {
+    await shop.host.memory.transact(ctx, { if: [], then: [{ delete: keys.operation(begun.operation) }] });
+    await succeeded(beginSnapshot('later', second));
+    expect(await problems()).toHaveLength(1);
+    expect(await beginRollback('good')).toMatchObject({ lacksOnlyFiles: true });
+    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+  });
+
+  it('lets the provider refuse the same update, but not one with other files', async () => {
+    await expect(beginUpdate(second)).rejects.toThrow(remedy);
+    await succeeded(beginUpdate({ ...first, db: { ...db, password: 'repaired' } }));
+    expect(await problems()).toEqual([]);
+  });
+
+  it('overwrites no file that was edited since', async () => {
+    await expect(beginRollback('good', { db })).rejects.toThrow('/srv/shop/compose.yaml was edited');
+  });
+
+  it('says that a repetition takes the data too once Compose has replaced the containers', async () => {
+    await shop.up(second);
+    expect(await problems()).toEqual([expect.stringContaining(`also the data: ${remedy}`)]);
+    await succeeded(beginSnapshot('later', second));
+    expect(await problems()).toEqual([]);
+  });
+});
+
+describe('a snapshot', () => {
+  it('names what it cannot keep, and files that do not describe the containers', async () => {
+    await shop.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    await shop.up({ ...first, db: { ...db, binds: ['/srv/conf:/conf', '/etc/localtime:/t', 'logs:/logs'] } });
+    expect((await succeeded(beginSnapshot())).snapshot.notes).toEqual([
+      'not kept: bind mount /srv/conf of service db',
+      'not kept: volume logs of the driver local',
+      expect.stringContaining('do not describe the containers of service db'),
+    ]);
+  });
+
+  it('keeps secrets out of shared state and answers, in files that only root can read', async () => {
+    await succeeded(beginSnapshot('good'));
+    await succeeded(beginRollback('good'));
+    const { entries } = await shop.host.memory.range(ctx, keys.root);
+    const shown = JSON.stringify([entries.map(({ value }) => value), await shop.service.list(ctx)]);
+    expect(shown).toContain('project rollback');
+    expect(shown).not.toContain('top-secret');
+    expect(shown).not.toContain(configurationOf(first).files[0]!.copy!.base64);
+    const modeOf = (file: string) => statSync(join(shop.directory, file)).mode & 0o777;
+    expect([modeOf('shop'), modeOf('shop/snapshot-good.json')]).toEqual([0o700, 0o600]);
+  });
+
+  it('does not follow paths that the image of a container has set', async () => {
+    const labels = { 'com.docker.compose.project.config_files': '/srv/shop/compose.yaml' };
+    for (const id of shop.engine.images.keys()) shop.engine.images.set(id, labels);
+    expect((await shop.service.describe(ctx, 'shop')).source.files).toEqual([]);
+  });
+
+  it('rejects wrong and taken names, and unknown projects', async () => {
+    await succeeded(beginSnapshot('good'));
+    await expect(beginSnapshot('good')).rejects.toMatchObject({ code: 'conflict' });
+    await expect(beginSnapshot('../x')).rejects.toMatchObject({ code: 'invalid_argument' });
+    await expect(shop.service.describe(ctx, '..')).rejects.toMatchObject({ code: 'invalid_argument' });
+    const request = { project: 'other', configuration: configurationOf({}) };
+    await expect(shop.service.snapshot(ctx, request)).rejects.toMatchObject({ code: 'not_found' });
+    expect(readdirSync(shop.directory, { recursive: true })).toEqual(['shop', 'shop/snapshot-good.json']);
+  });
+
+  it('waits for another one, and keeps its place when the clock is set back', async () => {
+    await succeeded(Promise.all([beginSnapshot('b'), beginSnapshot('c')]));
+    vi.spyOn(Date.prototype, 'toISOString').mockReturnValue('2001-01-01T00:00:00.000Z');
+    await succeeded(beginSnapshot('a'));
+    expect(await snapshotNames()).toEqual(['b', 'c', 'a']);
+  });
+
+  it('is removed with its volume snapshots, and with the tags that no other one needs', async () => {
+    await succeeded(beginSnapshot('one'));
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    await succeeded(beginSnapshot('two'));
+    expect(await keptTags()).toHaveLength(3);
+    await shop.service.remove(ctx, 'shop', 'one');
+    expect([await snapshotNames(), namesInVolume('data')]).toEqual([['two'], ['two']]);
+    expect(await keptTags()).toHaveLength(2);
+    await expect(shop.service.remove(ctx, 'shop', 'one')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  it('whose file is damaged hides no other one, and can be removed', async () => {
+    for (const name of ['one', 'two']) await succeeded(beginSnapshot(name));
+    writeFileSync(join(shop.directory, 'shop/snapshot-one.json'), '{"password": top-secret');
+    expect(await shop.service.describe(ctx, 'shop')).toMatchObject({
+      snapshots: [{ name: 'two' }],
+      damaged: ['one'],
+    });
+    await shop.service.remove(ctx, 'shop', 'one');
+    expect((await shop.service.describe(ctx, 'shop')).damaged).toEqual([]);
+  });
+});
+
+describe('an update', () => {
+  const edited = (password: string): ComposeFile => ({ ...first, db: { ...db, password } });
+  const running = () =>
+    [...shop.engine.containers.values()].filter((one) => one.isRunning).map(({ name }) => name);
+  const untilHandover = () =>
+    expect
+      .poll(async () => (await shop.process.operations.list(ctx)).map(({ step }) => step))
+      .toContain(HANDOVER);
+
+  beforeEach(async () => {
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+  });
+
+  it('takes a snapshot of the old image when only the tag has moved', async () => {
+    const before = stateOf();
+    shop.pull('web:latest', 'new');
+    const name = nameOf(await succeeded(beginUpdate(first)));
+    await shop.up(first);
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+    await succeeded(beginRollback(name, first));
+    expect(stateOf()).toEqual(before);
+  });
+
+  it('keeps the files that made the containers, also after an update that Compose did not finish', async () => {
+    await succeeded(beginUpdate(edited('never applied')));
+    const name = nameOf(await succeeded(beginUpdate(edited('third'))));
+    const manual = await succeeded(beginSnapshot('manual', edited('third')));
+    expect(manual.snapshot.notes).toEqual([]);
+    await shop.up(edited('third'));
+    for (const snapshot of [name, 'manual']) expectFiles(await succeeded(beginRollback(snapshot)), first);
+  });
+
+  it('after "compose down" keeps the data, the former files and the former image', async () => {
+    await shop.process.service.mount(ctx, 'data', 'container');
+    await shop.process.service.unmount(ctx, 'data', 'container');
+    const old = shop.engine.tags.get('web:latest');
+    shop.engine.containers.clear();
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+    shop.pull('web:latest', 'new');
+    const name = nameOf(await succeeded(beginUpdate(edited('new'))));
+    await shop.up(edited('new'));
+    shop.contents.set('data', 'new rows');
+    const begun = await succeeded(beginRollback(name));
+    expectFiles(begun, first);
+    expect(begun.missingServices).toEqual(['db', 'web', 'mail']);
+    expect(stateOf()).toMatchObject({ web: old, data: ['old rows', 'old files'] });
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+  });
+
+  it('takes one snapshot for a migration by "compose run" and the "up" after it', async () => {
+    shop.pull('web:latest', 'new');
+    await succeeded(beginUpdate(first, { starts: [] }));
+    expect(await beginUpdate(first)).toEqual({ skipped: 'this update has one already' });
+    vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 3_600_000);
+    expect(await succeeded(beginUpdate(first))).toHaveProperty('snapshot');
+  });
+
+  it('keeps the running image for its snapshot, because a build can delete an image that has no other tag', async () => {
+    const deployed = async () =>
+      (await shop.engine.tagsOf(ctx, 'openebs-deployed')).map((tag) => shop.engine.tags.get(tag));
+    const current = () => [db.image, web.image].map((reference) => shop.engine.tags.get(reference));
+    expect(await deployed()).toEqual(current());
+    shop.pull(web.image, 'built');
+    await succeeded(beginUpdate(first));
+    expect(await deployed()).toEqual(current());
+  });
+
+  it('counts a container as running that Compose has just stopped to restart it with its database', async () => {
+    const linked = (password: string) => ({
+      db: { ...db, password },
+      web: { ...web, restarts: true },
+      mail: { image: 'db:1', dependsOn: 'db', restarts: true },
+    });
+    await shop.up(linked('old'));
+    const stop = (name: string, agoMs: number) => {
+      const finishedAt = new Date(Date.now() - agoMs).toISOString();
+      Object.assign(shop.engine.containers.get(name)!, { isRunning: false, finishedAt });
+    };
+    stop('shop-mail', 3_600_000);
+    stop('shop-web', 0);
+    fillPool();
+    await beginUpdate(linked('new'));
+    await shop.settled();
+    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
+
+    shop.beforeVolumeWork = () => undefined;
+    stop('shop-web', 0);
+    const name = nameOf(await beginUpdate(linked('new')));
+    await untilHandover();
+    await succeeded(shop.up(linked('new')));
+    await succeeded(beginRollback(name));
+    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
+  });
+
+  it('takes no snapshot of a project that has never run', async () => {
+    shop.engine.containers.clear();
+    expect(await beginUpdate(edited('new'))).toEqual({ skipped: 'new project' });
+  });
+
+  /** Applies an update for each password, and returns the names of their snapshots. */
+  async function applyUpdates(passwords: readonly string[], keep: number): Promise<string[]> {
+    const names: string[] = [];
+    for (const password of passwords) {
+      names.push(nameOf(await succeeded(beginUpdate(edited(password), { keep }))));
+      await shop.up(edited(password));
+    }
+    return names;
+  }
+
+  it('removes only the oldest automatic snapshots, but not the first of the last series', async () => {
+    await succeeded(beginSnapshot('manual'));
+    const [a, , c] = await applyUpdates(['a', 'b', 'c'], 1);
+    expect(await snapshotNames()).toEqual(['manual', a, c]);
+    vi.setSystemTime(Date.now() + 7 * 3_600_000);
+    onTestFinished(() => void vi.useRealTimers());
+    const [d] = await applyUpdates(['d'], 1);
+    expect(await snapshotNames()).toEqual(['manual', d]);
+    expect(namesInVolume('data')).toEqual(['manual', d]);
+  });
+
+  /** Lets the next update begin a new series. */
+  function nextDay(): void {
+    vi.setSystemTime(Date.now() + 24 * 3_600_000);
+    onTestFinished(() => void vi.useRealTimers());
+  }
+
+  it('never lets unusable snapshots push out the last usable one', async () => {
+    const [usable] = await applyUpdates(['a'], 1);
+    nextDay();
+    // A build with the containerd image store deletes the image of the running container.
+    const built = shop.pull(web.image, 'built');
+    await shop.up(edited('a'));
+    shop.pull(web.image, 'built again');
+    shop.engine.images.delete(built);
+    await applyUpdates(['b'], 1);
+    expect(await listed()).toMatchObject([{ name: usable, usable: 'yes' }, { usable: 'no' }]);
+  });
+
+  it('keeps the last snapshot before a volume was emptied, also if the pool is full', async () => {
+    const [full = ''] = await applyUpdates(['a'], 1);
+    shop.usedBytes = 2 ** 20;
+    for (const password of ['b', 'c', 'd']) {
+      nextDay();
+      await applyUpdates([password], 1);
+    }
+    expect((await shop.settled())?.remark).toContain(`snapshot ${full} stays until you remove it`);
+    shop.room = 1;
+    await expect(beginUpdate(edited('e'), { keep: 1 })).rejects.toThrow('no room');
+    expect(await snapshotNames()).toContain(full);
+    expect(await snapshotNames()).toHaveLength(3);
+  });
+
+  it('keeps the last snapshot of a volume that was replaced, as long as that volume exists', async () => {
+    const [former] = await applyUpdates(['a'], 1);
+    await replaceVolumes();
+    nextDay();
+    await applyUpdates(['b'], 1);
+    expect(await snapshotNames()).toContain(former);
+    for (const { id } of shop.process.trashService.list()) await purge(id);
+    await applyUpdates(['c'], 1);
+    expect(await snapshotNames()).not.toContain(former);
+  });
+
+  it('deletes nothing before its time in a full pool, and says what would help before it stops anything', async () => {
+    await succeeded(beginSnapshot('manual'));
+    const [a = '', b = '', c] = await applyUpdates(['a', 'b', 'c'], 5);
+    [shop.room, shop.isInstant] = [4, false];
+    await expect(beginUpdate(edited('d'))).rejects.toThrow(
+      `keep of the provider to 1 or less, which deletes snapshot ${b}`,
+    );
+    expect(await snapshotNames()).toEqual(['manual', a, b, c]);
+    shop.room = 3;
+    await expect(beginUpdate(edited('d'), { keep: 1 })).rejects.toThrow(
+      `"docker openebs project rm shop ${a}"`,
+    );
+    expect(await snapshotNames()).toEqual(['manual', a, c]);
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+  });
+
+  it('advises only deletions that free what a full pool lacks', async () => {
+    const [a = '', b = '', c = '', d = ''] = await applyUpdates(['a', 'b', 'c', 'd'], 5);
+    const lacking = (gib: number) => {
+      [shop.room, shop.missingBytes] = [0, gib * 2 ** 30];
+      return beginUpdate(edited('e'));
+    };
+    await expect(lacking(2)).rejects.toThrow(new RegExp(`to 2 or less, which deletes snapshot ${b}$`));
+    await expect(lacking(4)).rejects.toThrow(new RegExp(`to 1 or less, which deletes snapshot ${b}.* ${c}$`));
+    await expect(lacking(8)).rejects.toThrow(`project rm shop ${a} ${b} ${c} ${d}"`);
+    await expect(lacking(9)).rejects.toThrow(/^no room\. The snapshots .* would not free enough$/);
+  });
+
+  it('refuses to hold containers that keep running for longer than allowed, before it stops anything', async () => {
+    [shop.holdMs, shop.isInstant] = [40_000, false];
+    await expect(beginUpdate(edited('a'))).rejects.toThrow(
+      'could not write to files for about 40s, and the provider allows 30s',
+    );
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+    skipWaits();
+    expect(await succeeded(beginUpdate(edited('a'), { maxHoldMs: 40_000 }))).toMatchObject({
+      holdMs: 40_000,
+    });
+    expect(await succeeded(beginUpdate(edited('b'), { recreatesAll: true }))).toMatchObject({ holdMs: 0 });
+  });
+
+  it('stops nothing where snapshots are instant, or if Compose may not start it', async () => {
+    expect(await succeeded(beginUpdate(edited('a')))).toMatchObject({ stopped: [] });
+    shop.isInstant = false;
+    expect(await succeeded(beginUpdate(edited('b'), { starts: ['web'] }))).toMatchObject({ stopped: [] });
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+  });
+
+  it('copies after the containers that Compose replaces have stopped, and leaves them stopped', async () => {
+    shop.isInstant = false;
+    let duringCopy: string[] = [];
+    shop.beforeVolumeWork = () => (duringCopy = running());
+    const name = nameOf(await beginUpdate(edited('a')));
+    await untilHandover();
+    expect([duringCopy, running()]).toEqual([
+      ['shop-web', 'shop-mail'],
+      ['shop-web', 'shop-mail'],
+    ]);
+    await succeeded(shop.up(edited('a')));
+    await succeeded(beginRollback(name));
+    expect(running()).toContain('shop-db');
+  });
+
+  it('starts them again if Compose does not go on', async () => {
+    shop.isInstant = false;
+    await beginUpdate(edited('a'));
+    await untilHandover();
+    skipWaits();
+    await shop.settled();
+    expect(running()).toContain('shop-db');
+  });
+
+  it('starts them again if the snapshot fails, and takes it at the next attempt', async () => {
+    shop.isInstant = false;
+    fillPool();
+    await beginUpdate(edited('a'));
+    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
+    expect(shop.engine.changes).toContain('stop shop-db');
+    expect([running().length, await snapshotNames(), await keptTags()]).toEqual([3, [], []]);
+    shop.beforeVolumeWork = () => undefined;
+    expect(await succeeded(beginUpdate(edited('a'), { starts: [] }))).toHaveProperty('snapshot');
+  });
+});
+
+describe('a plugin that is killed', () => {
+  /** Kills the plugin at each fail point of `act` in turn, starts the next one, and calls `check`. */
+  async function atEachPoint(
+    prepare: () => Promise<unknown>,
+    act: () => Promise<unknown>,
+    check: () => Promise<void>,
+    points = /^(before|after) project/,
+  ) {
+    const killedAt: FailPoint[] = [];
+    for (let count = 1; ; count += 1) {
+      await prepare();
+      let reached = 0;
+      shop.host.atPoint = (point) =>
+        points.test(point) && (reached += 1) === count && killedAt.push(point) > 0;
+      await Promise.race([shop.process.call(() => act().then(() => shop.settled())), shop.process.died]);
+      shop.host.atPoint = null;
+      if (killedAt.length < count) return killedAt;
+      await shop.start();
+      await shop.settled();
+      await check();
+      await shop.host.close();
+      await openShop();
+    }
+  }
+
+  it('in a snapshot finishes it, or leaves nothing of it', async () => {
+    const check = async () => {
+      if ((await snapshotNames()).length === 0) await succeeded(beginSnapshot('good'));
+      expect([await snapshotNames(), namesInVolume('data'), namesInVolume('files')]).toEqual([
+        ['good'],
+        ['good'],
+        ['good'],
+      ]);
+      expect(await keptTags()).toHaveLength(2);
+    };
+    const points = await atEachPoint(
+      () => Promise.resolve(),
+      () => beginSnapshot('good'),
+      check,
+    );
+    expect(points).toContain('after project has begun an operation');
+  });
+
+  it('in a rollback finishes it, and loses neither state', async () => {
+    // A plugin that is killed early does not answer the command, which then restores no files.
+    skipWaits();
+    const states: unknown[] = [];
+    const prepare = async () => {
+      states[0] = stateOf();
+      await succeeded(beginSnapshot('good'));
+      await update();
+      states[1] = stateOf();
+    };
+    const check = async () => {
+      if ((await snapshotNames()).length === 1) {
+        expect(stateOf()).toEqual(states[1]);
+        await succeeded(beginRollback('good'));
+      }
+      expect(stateOf()).toEqual(states[0]);
+      const names = await snapshotNames();
+      expect(names).toHaveLength(2);
+      await succeeded(beginRollback(names[1]!));
+      expect(stateOf()).toEqual(states[1]);
+    };
+    expect(await atEachPoint(prepare, () => beginRollback('good'), check)).toContain(
+      'after project has created a container',
+    );
+  }, 120_000);
+
+  it('while a rollback renames volumes finishes it, and loses neither state', async () => {
+    const prepare = async () => {
+      await succeeded(beginSnapshot('good'));
+      await replaceVolumes();
+    };
+    const check = async () => {
+      expect([stateOf().data, inTrash()]).toEqual([['old rows', 'old files'], []]);
+      await succeeded(beginRollback((await snapshotNames())[1]!, first));
+      expect(stateOf().data).toEqual(['new rows', 'new files']);
+    };
+    const points = /^after project has (set a volume aside|renamed a volume)/;
+    expect(await atEachPoint(prepare, () => beginRollback('good', first), check, points)).toHaveLength(4);
+  });
+
+  it('in a removal finishes it when the command is repeated', async () => {
+    const remove = () => shop.service.remove(ctx, 'shop', 'good');
+    const check = async () => {
+      await remove();
+      expect([namesInVolume('data'), namesInVolume('files'), await keptTags()]).toEqual([[], [], []]);
+      expect(readdirSync(join(shop.directory, 'shop'))).toEqual([]);
+    };
+    const points = await atEachPoint(() => succeeded(beginSnapshot('good')), remove, check);
+    expect(points).toContain('after project has removed a snapshot');
+  });
+});
