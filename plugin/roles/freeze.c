@@ -33,7 +33,7 @@ enum { DONE = 0, FAILED = 1, FROZEN_BY_OTHERS = 6, BROKEN = 7 };
 enum { THAWED = 't', FREEZING = 'b', FROZEN = 'f' };
 enum { DEADLINE_MS = 10000, POLL_MS = 10 };
 /* A process that has frozen, and does not thaw for this long after the plugin has left it, is stopped or paused. */
-enum { PATIENCE_MS = 2000, GIVE_UP_MS = 50000 };
+enum { LOCK_WAIT_MS = 2000, GIVE_UP_MS = 50000 };
 static const char NOT_RENEWED[] = "its freeze was not renewed in time";
 
 static int answer(int connection, int code, const char *text)
@@ -160,7 +160,7 @@ int thaw_leftover(const char *marker_path, const char *device, const char *type)
     if (marker < 0)
         return -1;
     /* A process that lives thaws by itself. One that still waits for the freeze may find that it is somebody else's. */
-    for (int waited = 0; lock(marker) < 0 && (waited < PATIENCE_MS || state_of(marker) == FREEZING); waited += POLL_MS) {
+    for (int waited = 0; lock(marker) < 0 && (waited < LOCK_WAIT_MS || state_of(marker) == FREEZING); waited += POLL_MS) {
         errno = ETIMEDOUT;
         if (waited >= GIVE_UP_MS)
             return -1;

@@ -381,13 +381,13 @@ static int connect_to_role(int connection, const char *control_socket)
  */
 static int ask_container(const char *control_socket, const char *request, int seconds, char *reply)
 {
-    const struct timeval patience = {.tv_sec = seconds};
+    const struct timeval timeout = {.tv_sec = seconds};
     const int connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     *reply = 0;
     if (connection < 0)
         return -1;
-    setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+    setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
     if (connect_to_role(connection, control_socket) == 0 && send(connection, request, strlen(request), MSG_NOSIGNAL) > 0 &&
         read(connection, reply, 1) == 1 && *reply == '0')
         return connection;
@@ -723,8 +723,8 @@ static int hold_copy(void)
 {
     answer(STDOUT_FILENO, 0, "");
     const int copy = receive_file(STDIN_FILENO);
-    char wish;
-    if (read(STDIN_FILENO, &wish, 1) == 1)
+    char request;
+    if (read(STDIN_FILENO, &request, 1) == 1)
         flush_copy(copy);
     wait_until_closed(STDIN_FILENO);
     return close(copy) < 0 ? FAILED : 0;

@@ -4,7 +4,7 @@ import type { Ctx } from '../context.js';
 import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { FailoverDeps } from '../services/failover/deps.js';
-import { ReceivedParcels } from '../services/failover/parcels.js';
+import { ReceivedBundles } from '../services/failover/bundles.js';
 import type { Protection } from '../services/failover/protection/protection.js';
 import { FailoverRecords } from '../services/failover/records.js';
 import { BootHold } from '../services/failover/takeover/boot-hold.js';
@@ -75,13 +75,13 @@ function startTakeovers(
 /** Builds what the protection and the takeover share. */
 function buildFailoverDeps({ host, cluster }: ProjectParts, sending: SendingDeps): FailoverDeps {
   const { cache, liveness, ownState, records } = cluster;
-  const parcels = new ReceivedParcels(host.paths.view(host.paths.standby));
+  const bundles = new ReceivedBundles(host.paths.view(host.paths.standby));
   return {
     ...sending,
     disks: createDiskWatch(host),
     records,
     liveness,
-    parcels,
+    bundles,
     failovers: new FailoverRecords(ownState, cache),
   };
 }

@@ -10,10 +10,10 @@ export function buildImports(
   { cluster, host }: ProjectParts,
   {
     dockerVolumes,
-    fillings,
+    populator,
     store,
     trash,
-  }: Pick<ImportDeps, 'dockerVolumes' | 'fillings' | 'store' | 'trash'>,
+  }: Pick<ImportDeps, 'dockerVolumes' | 'populator' | 'store' | 'trash'>,
 ): Imports {
   const { config, engine, identity, jobs, paths } = host;
   return new Imports({
@@ -25,7 +25,7 @@ export function buildImports(
     engine: createProjectEngine(paths.view(config.dockerSocket)),
     containers: engine,
     dockerVolumes,
-    fillings,
+    populator,
     store,
     trash,
     directoriesOf: (operation) => new JobDirectories(jobs, operation),

@@ -15,7 +15,7 @@ import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectMoveRequests, ProjectRequests } from '../services/projects/project-requests.js';
 import { type BuiltSnapshots, buildSnapshots } from '../services/snapshots/build.js';
-import type { FillingKindDeps } from '../services/snapshots/filling/filling-kind.js';
+import type { PopulatingKindDeps } from '../services/snapshots/populating/populating-kind.js';
 import type { Rollbacks } from '../services/snapshots/rollbacks.js';
 import { startUndo } from '../services/snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
@@ -30,7 +30,7 @@ export interface LongWork extends StartedFailover {
   readonly resizes: ResizeRequests;
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
-  readonly filling: FillingKindDeps;
+  readonly populating: PopulatingKindDeps;
   readonly moves: StartedMoves;
   readonly drains: Drains;
   readonly imports: Imports;
@@ -61,16 +61,16 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const { privateSnapshots, service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const undo = startUndo(ctx, { ...deps, ...given, service: volumes.service, snapshots: service });
-  const { fillings, kinds, rollbacks, users } = undo;
+  const { populator, kinds, rollbacks, users } = undo;
   const dockerVolumes = createDockerVolumes(host.paths.view(host.config.dockerSocket));
-  const filling = { dockerVolumes, fillings, node, operations, records, users };
+  const populating = { dockerVolumes, populator, node, operations, records, users };
   const moves = startMoves(ctx, { ...deps, ...given });
   const drains = createDrains({ ...deps, moves, operations, state });
-  const imports = buildImports(parts, { ...deps, ...filling });
+  const imports = buildImports(parts, { ...deps, ...populating });
   const projects = buildProjects(parts, { events, rollbacks, snapshots: service, volumes: volumes.service });
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
-  const watch = buildBackupWatch({ ...deps, ...backups, events, fillings, operations, state });
+  const watch = buildBackupWatch({ ...deps, ...backups, events, populator, operations, state });
   const { integrity, notifications, reports } = watch;
   volumes.trash.earlyDeletions.start(ctx, {
     events,
@@ -88,7 +88,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     users,
   };
   const backupRuns = startBackupRuns(ctx, parts, making);
-  const restoring = { ...deps, ...filling, ...backups, notifications, operations, reports };
+  const restoring = { ...deps, ...populating, ...backups, notifications, operations, reports };
   const restores = new Restores({ ...restoring, jobs: host.jobs, service: volumes.service });
   const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
   const higherKinds = [imports.kind, ...projects.kinds, ...projectMoves.kinds, ...backupKinds];
@@ -106,7 +106,17 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     projectMoves,
     ...startFailover(ctx, parts, projectMoves.deps, volumes),
   };
-  return { resizes, snapshots, rollbacks, filling, imports, projects, ...ofRunner, ...ofMoves, ...ofBackups };
+  return {
+    resizes,
+    snapshots,
+    rollbacks,
+    populating,
+    imports,
+    projects,
+    ...ofRunner,
+    ...ofMoves,
+    ...ofBackups,
+  };
 }
 
 /** `check` must never reject. */

@@ -51,8 +51,8 @@ export interface HostPaths {
   readonly projects: string;
   /** Has a file for each project of which this host is the standby, with its configuration. */
   readonly standby: string;
-  /** Has a file for each volume that an operation of this host is filling. */
-  readonly fillings: string;
+  /** Has a file for each volume that an operation of this host is populating. */
+  readonly populating: string;
   /** Has a file for each import that has stopped containers, with their configuration. */
   readonly imports: string;
   /** Has a file for each unfinished operation that only this host may ask for, with its parameters. */
@@ -122,7 +122,7 @@ export function createHostPaths(
     stateBackups: path.join(state, 'state-backups'),
     projects: path.join(state, 'projects'),
     standby: path.join(state, 'standby'),
-    fillings: path.join(state, 'fillings'),
+    populating: path.join(state, 'populating'),
     imports: path.join(state, 'imports'),
     operations: path.join(state, 'operations'),
     allowedRepositories: path.join(state, 'allowed-repositories'),

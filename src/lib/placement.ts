@@ -18,7 +18,7 @@ export const strategies = ['local', 'spread', 'binpack', 'random'] as const;
 /** How the scheduler chooses among the hosts that are possible. */
 export type Strategy = (typeof strategies)[number];
 
-/** The wishes of a user for the host of a volume or container. */
+/** What a user asks of the host of a volume or container. */
 export interface Placement {
   /** ID or host name; null: any host. */
   readonly node: string | null;

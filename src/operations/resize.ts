@@ -32,7 +32,7 @@ type Resize = RunningOperation<ResizeParameters>;
 
 const POLL_MS = 100;
 /** A resize cannot be canceled, so it must not keep its volume reserved for ever. The growth goes on without it. */
-const PATIENCE_MS = 120_000;
+const GROWTH_TIMEOUT_MS = 120_000;
 
 /** Returns the kind of operation that makes a volume larger. */
 export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
@@ -154,14 +154,14 @@ async function extendFileSystem(ctx: Ctx, deps: ResizeDeps, resize: Resize): Pro
   await resize.remark(ctx, text);
 }
 
-/** Returns the record of the volume as soon as it fulfills the condition, or as it is after `PATIENCE_MS`. Reads from memory. */
+/** Returns the record of the volume as soon as it fulfills the condition, or as it is after `GROWTH_TIMEOUT_MS`. Reads from memory. */
 async function waitFor(
   { signal }: Ctx,
   deps: ResizeDeps,
   resize: Resize,
   condition: (volume: VolumeRecord) => boolean,
 ): Promise<VolumeRecord> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + GROWTH_TIMEOUT_MS;
   for (;;) {
     const volume = volumeOf(deps, resize);
     if (condition(volume) || performance.now() > deadline) return volume;

@@ -215,10 +215,10 @@ export class Registrator {
 
   /**
    * Removes now the earlier registrations that `ready` has left for later, because their objects were being inspected again.
-   * @param patience ends the wait for the inspections, which may never stop on a busy engine
+   * @param deadline ends the wait for the inspections, which may never stop on a busy engine
    */
-  async settle(patience: AbortSignal): Promise<void> {
-    while (this.#observed.stats().pending > 0 && !patience.aborted) await sleep(SETTLE_POLL_MS, patience);
+  async settle(deadline: AbortSignal): Promise<void> {
+    while (this.#observed.stats().pending > 0 && !deadline.aborted) await sleep(SETTLE_POLL_MS, deadline);
     this.#withdrawUnwanted();
     await this.#options.backends.settled();
   }

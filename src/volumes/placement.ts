@@ -14,7 +14,7 @@ import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
 import { findLackOfRoom, hasName } from '../cluster/scheduler/built-in.js';
 import type { Host, RankedHost, Verdict, Workload } from '../cluster/scheduler/scheduler.js';
-import type { FillingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
+import type { PopulatingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
 import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import { checkRepositoryOption } from './records/backup-plan.js';
@@ -41,12 +41,12 @@ export interface NewVolume {
   /** Its pool belongs to no host, so there is none to choose. */
   readonly isShared?: boolean;
   /** Set if an operation of this host creates it for itself. The host is chosen by then. */
-  readonly filling?: NewFilling;
+  readonly populating?: InitialPopulation;
 }
 
 /** What the record of a volume gets from the operation that will fill it. */
-export interface NewFilling {
-  readonly mark: FillingMark;
+export interface InitialPopulation {
+  readonly mark: PopulatingMark;
   readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
 }
 
@@ -101,9 +101,9 @@ function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['recor
 /** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and none for a clone. */
 export function isPlaced(
   { scheduler }: PlaceDeps,
-  { placement, isShared: hasNoHost, spec, filling }: NewVolume,
+  { placement, isShared: hasNoHost, spec, populating }: NewVolume,
 ): boolean {
-  const isDecided = hasNoHost === true || spec.from !== '' || filling !== undefined;
+  const isDecided = hasNoHost === true || spec.from !== '' || populating !== undefined;
   return !isDecided && (placement !== null || scheduler.decidesAll);
 }
 

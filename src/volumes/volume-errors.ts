@@ -1,7 +1,7 @@
 /** Errors that several files report about an unavailable volume. */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
-import type { FillingMark, Reservation } from '../cluster/state/records.js';
+import type { PopulatingMark, Reservation } from '../cluster/state/records.js';
 
 /** What users can do about two hosts with the same node ID. */
 export const CLONE_REMEDY =
@@ -56,7 +56,7 @@ export function reservedError(
 }
 
 /** Says for users why the files of a volume are incomplete. */
-export function describeFilling(name: string, { kind, snapshot }: FillingMark): string {
+export function describePopulating(name: string, { kind, snapshot }: PopulatingMark): string {
   // For Docker, the name can mean the local volume that is being imported.
   const remedy =
     snapshot === undefined
@@ -69,8 +69,8 @@ export function describeFilling(name: string, { kind, snapshot }: FillingMark): 
  * Says that the files of a volume are incomplete.
  * @param code with `unavailable`, a container that needs the volume waits for it
  */
-export function fillingError(name: string, filling: FillingMark, code: ErrorCode): AppError {
-  return new AppError(code, `volume ${name} is incomplete: ${describeFilling(name, filling)}`);
+export function incompleteVolumeError(name: string, populating: PopulatingMark, code: ErrorCode): AppError {
+  return new AppError(code, `volume ${name} is incomplete: ${describePopulating(name, populating)}`);
 }
 
 /** Says that a volume with this name exists already. It advises no removal: for Docker, the name may mean a local volume. */

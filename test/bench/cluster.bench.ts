@@ -111,7 +111,7 @@ async function storedBelow(prefix: string, host: LabHost): Promise<Map<string, s
 }
 
 /** Counts the writes during all faults of this run. */
-const totals = { acknowledged: 0, lost: 0, refused: 0, doubted: 0, resent: 0, carriedOut: 0, open: 0 };
+const totals = { acknowledged: 0, lost: 0, refused: 0, uncertain: 0, resent: 0, carriedOut: 0, open: 0 };
 
 /** Error -> number of writes that failed with it and whose outcome stays unknown. */
 const unresolved = new Map<string, number>();
@@ -124,7 +124,7 @@ async function countOutcomes(
   const stored = await storedBelow(prefix, host);
   for (const { key, nonce, error, sent, readBack } of outcomes) {
     const isThere = stored.get(key) === nonce;
-    if (readBack > 0) totals.doubted += 1;
+    if (readBack > 0) totals.uncertain += 1;
     if (error === '') {
       totals.acknowledged += 1;
       if (!isThere) totals.lost += 1;
@@ -362,7 +362,7 @@ test.runIf(hasLongFigures)('measures the start after a power failure of all host
 });
 
 test.runIf(hasLongFigures)('counts the writes that were lost, uncertain or refused during the faults', () => {
-  const { carriedOut, doubted, lost, open, refused, resent } = totals;
+  const { carriedOut, uncertain, lost, open, refused, resent } = totals;
   const faults = `${String(KILLS)} kills, ${String(POWER_CUTS)} hosts and then all hosts without power`;
   const written = totals.acknowledged + open + refused;
   atMost('acknowledged writes that are lost', lost, {
@@ -371,11 +371,11 @@ test.runIf(hasLongFigures)('counts the writes that were lost, uncertain or refus
     unit: '',
     yardstick: `fixed; ${String(totals.acknowledged)} acknowledged, one every 10 ms over ${faults}`,
   });
-  atMost('writes in doubt that were not resolved', open, {
+  atMost('writes whose outcome stayed unknown', open, {
     of: written,
     goal: 0,
     unit: '',
-    yardstick: `fixed; ${String(doubted)} uncertain: ${String(carriedOut)} had been carried out, ${String(resent)} were sent again`,
+    yardstick: `fixed; ${String(uncertain)} uncertain: ${String(carriedOut)} had been carried out, ${String(resent)} were sent again`,
   });
   for (const [reason, times] of unresolved) console.log(`  ${String(times)} x ${reason}`);
   atMost('writes refused', refused, {

@@ -113,7 +113,7 @@ export const figures = {
     'end of the grace time -> a spare votes, three healthy': { isLong: true },
     'power for all four hosts -> first mount by a container': { isLong: true },
     'acknowledged writes that are lost': { isLong: true },
-    'writes in doubt that were not resolved': { isLong: true },
+    'writes whose outcome stayed unknown': { isLong: true },
     'writes refused': { isLong: true },
   },
   failover: {

@@ -70,7 +70,7 @@ export function describeAccess(kind: AccessKind, ctx: Ctx, factory: () => Promis
     it('refuses to remove a mounted device', async () => {
       const device = await access.attach(ctx, await world.serve(id, 1));
       const release = await world.hold(device);
-      await expect(access.detach(ctx, id, { patienceMs: 0 })).rejects.toMatchObject({ code: 'in_use' });
+      await expect(access.detach(ctx, id, { timeoutMs: 0 })).rejects.toMatchObject({ code: 'in_use' });
       expect((await lookUp()).path).toBe(device);
       await release();
       await access.detach(ctx, id);

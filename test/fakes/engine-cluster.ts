@@ -12,7 +12,7 @@ import { text } from 'node:stream/consumers';
 import {
   EngineClient,
   type EngineClientDeps,
-  PATIENCE_MS,
+  ANSWER_TIMEOUT_MS,
 } from '../../src/cluster/docker-api/engine-client.js';
 import { filtersIn } from '../../src/cluster/docker-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster/docker-api/lookup.js';
@@ -72,7 +72,7 @@ export interface EngineCluster {
 }
 
 /** Longer than a list waits for a host. */
-const LATE_MS = PATIENCE_MS + 200;
+const LATE_MS = ANSWER_TIMEOUT_MS + 200;
 const BUSY_MS = 2 * LATE_MS;
 
 export async function startEngineCluster(...names: string[]): Promise<EngineCluster> {

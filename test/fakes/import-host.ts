@@ -102,7 +102,7 @@ export class ImportHost extends UndoCluster {
       engine: this.engine,
       containers: { containers: () => Promise.resolve(listed()) },
       dockerVolumes: this.#dockerVolumes(parts),
-      fillings: this.undo('one').fillings,
+      populator: this.undo('one').populator,
       directoriesOf: () => this.#directories(),
     });
     this.#imports.set(parts.node, imports);

@@ -18,7 +18,7 @@ import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
 import { ctx } from './volume-host.js';
 
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 const POOL = { sizeBytes: 2 ** 40, freeBytes: 2 ** 39 };
 
 export class MoveCluster extends UndoCluster {
@@ -54,7 +54,7 @@ export class MoveCluster extends UndoCluster {
       this.plugin(node)
         .deps.records.nodeRecords()
         .every(({ pools }) => 'default' in pools);
-    await vi.waitUntil(() => NODES.every(knowsPools), PATIENCE);
+    await vi.waitUntil(() => NODES.every(knowsPools), POLLING);
     return this;
   }
 
@@ -153,7 +153,7 @@ export class MoveCluster extends UndoCluster {
       if (spec.kind === 'direct') return attachHere(caller, spec);
       await vi.waitFor(() => {
         attachToOther(spec);
-      }, PATIENCE);
+      }, POLLING);
       const device = `/dev/remote${String(this.#devices++)}`;
       world.devices.set(spec.volumeId, { ...spec, device });
       return device;

@@ -1,7 +1,10 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
 import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/services/backups/format.js';
 import type { Repository, Restored, RestoreRequest } from '../../src/services/backups/restic/restic.js';
-import { beginRequestShape, restoreWishShape } from '../../src/services/backups/restore/restore-requests.js';
+import {
+  beginRequestShape,
+  restoreRequestShape,
+} from '../../src/services/backups/restore/restore-requests.js';
 import { Restores } from '../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../src/services/backups/watch/notifications.js';
 import { Reports } from '../../src/services/backups/watch/reports.js';
@@ -103,7 +106,7 @@ export class RestoreCluster extends UndoCluster {
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const others = super.kindsOf(life, parts, built);
-    const { fillings, users } = this.undo(parts.node as Node);
+    const { populator, users } = this.undo(parts.node as Node);
     const run = (_ctx: Ctx, { mounts = [] }: Job) => {
       this.emptied.push(...mounts.map(({ source }) => source));
       return Promise.resolve({ code: 0, errors: [] });
@@ -114,7 +117,7 @@ export class RestoreCluster extends UndoCluster {
     };
     const restores = new Restores({
       ...parts,
-      fillings,
+      populator,
       users,
       jobs: { run },
       dockerVolumes: { register },
@@ -129,7 +132,7 @@ export class RestoreCluster extends UndoCluster {
 
   #answer(path: string, body: object): Promise<object> {
     const restores = this.#restores.get('one')!;
-    if (path === '/v1/restores/plan') return restores.plan(ctx, restoreWishShape.parse(body));
+    if (path === '/v1/restores/plan') return restores.plan(ctx, restoreRequestShape.parse(body));
     if (path === '/v1/restores') return restores.begin(ctx, beginRequestShape.parse(body));
     const { repository, backup } = body as { repository: string; backup: Backup };
     return restores.readProject(ctx, repository, backup);

@@ -30,7 +30,7 @@ export interface FakeContainer {
   failure: 'mount' | 'other' | null;
 }
 
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 
 export class UndoCluster extends SnapshotCluster {
   /** The data of both hosts. */
@@ -132,7 +132,7 @@ export class UndoCluster extends SnapshotCluster {
   ended({ id }: Pick<OperationRecord, 'id'>): Promise<OperationRecord> {
     const find = async () =>
       (await this.operations()).find((one) => one.id === id && one.state !== 'running');
-    return vi.waitUntil(find, PATIENCE);
+    return vi.waitUntil(find, POLLING);
   }
 
   /** Creates a container, and starts it as a user would. */
@@ -208,6 +208,6 @@ export class UndoCluster extends SnapshotCluster {
     host.users = (volume) => this.#usersOf(node, [volume]).map(({ name }) => name);
     // A real initiator waits until the target admits it.
     const attach = access.attach.bind(access);
-    access.attach = (caller, spec) => vi.waitFor(() => attach(caller, spec), PATIENCE);
+    access.attach = (caller, spec) => vi.waitFor(() => attach(caller, spec), POLLING);
   }
 }

@@ -88,10 +88,10 @@ export class WatchCluster extends UndoCluster {
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
-    const { fillings } = this.undo(parts.node === 'one' ? 'one' : 'two');
+    const { populator } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const repositories = fakeRepositories(this.repositories);
     const { memory: state, restic } = this;
-    const watch = buildBackupWatch({ ...parts, fillings, repositories, restic, state });
+    const watch = buildBackupWatch({ ...parts, populator, repositories, restic, state });
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind];
   }

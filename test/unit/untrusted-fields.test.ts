@@ -88,7 +88,7 @@ const kinds: Readonly<Record<string, readonly OperationKind[]>> = {
   'src/services/moves/move.ts': [moveKind(stub({}))],
   'src/operations/resize.ts': [resizeKind(stub({}))],
   'src/services/snapshots/clone.ts': [cloneKind(stub({}))],
-  'src/services/snapshots/filling/filling-kind.ts': [restoreKind(stub({}))],
+  'src/services/snapshots/populating/populating-kind.ts': [restoreKind(stub({}))],
   'src/services/snapshots/rollback.ts': [rollbackKind(stub({}))],
   'src/services/snapshots/snapshot-kind.ts': [snapshotKind(stub({}))],
 };

@@ -6,5 +6,5 @@ export type {
   ProjectBackup,
   RestoredProject,
   RestorePlan,
-  RestoreWish,
+  RestoreRequest,
 } from '../../services/backups/restore/restore-requests.js';

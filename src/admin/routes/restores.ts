@@ -5,7 +5,7 @@ import { backupShape } from '../../services/backups/format.js';
 import {
   beginRequestShape,
   type RestoreRequests,
-  restoreWishShape,
+  restoreRequestShape,
 } from '../../services/backups/restore/restore-requests.js';
 import type { Ctx } from '../../context.js';
 import { post } from '../endpoints.js';
@@ -20,7 +20,7 @@ const projectShape = z.strictObject({ repository: z.string(), backup: backupShap
 
 /** Adds `/v1/restores` and the routes below it. */
 export function addRestoreRoutes(app: Express, { ctx, restores }: RestoreRouteDeps): void {
-  post(app, '/v1/restores/plan', restoreWishShape, (wish) => restores.plan(ctx, wish));
+  post(app, '/v1/restores/plan', restoreRequestShape, (request) => restores.plan(ctx, request));
   post(app, '/v1/restores/project', projectShape, ({ repository, backup }) =>
     restores.readProject(ctx, repository, backup),
   );

@@ -40,11 +40,11 @@ export interface PoolView {
 /**
  * What is left of a volume if its pool is lost.
  * - `none`: nothing, because it has no backup.
- * - `doubtful`: a backup that has failed its verification, or whose repository is unknown.
+ * - `unreliable`: a backup that has failed its verification, or whose repository is unknown.
  * - `nearby`: a backup in a directory, which may be on the same host, or on a server with the name or address of that host.
  * - `server`: a backup on another server.
  */
-export type Fallback = 'none' | 'doubtful' | 'nearby' | 'server';
+export type Fallback = 'none' | 'unreliable' | 'nearby' | 'server';
 
 /** A volume, and who uses it. */
 export interface VolumeRow extends Pick<VolumeMessage, 'name' | 'createdAt' | 'status'> {

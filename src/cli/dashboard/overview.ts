@@ -122,7 +122,7 @@ export function fallbackOf(
   if (lastBackupAt === undefined) return 'none';
   const repository = known?.repositories.find(({ name }) => name === lastBackupIn);
   if (!repository || backupProblems.some(({ kind }) => kind === 'verification failed' || kind === 'damaged'))
-    return 'doubtful';
+    return 'unreliable';
   return repository.kind === 'directory' || isOwnServer(serverOf(repository.url), storing)
     ? 'nearby'
     : 'server';

@@ -210,8 +210,8 @@ function chooseSnapshot(
     name === undefined ? one.kind !== 'rollback' : one.name === name,
   );
   // The damaged one may be the newest.
-  const isInDoubt = name === undefined ? damaged.length > 0 : damaged.includes(name);
-  if (isInDoubt)
+  const mayBeDamaged = name === undefined ? damaged.length > 0 : damaged.includes(name);
+  if (mayBeDamaged)
     throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
   if (found) return found;
   if (name !== undefined && snapshots.length > 0)

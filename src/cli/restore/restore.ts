@@ -6,7 +6,7 @@ import type {
   PlannedRestore,
   ProjectBackup,
   RestorePlan,
-  RestoreWish,
+  RestoreRequest,
 } from '../../admin/messages.js';
 import { asList, asObject, asText } from '../../lib/json.js';
 import { few, plain } from '../../lib/text.js';
@@ -16,7 +16,7 @@ import { count, size, span, table } from '../output/table.js';
 import { type FileChoices, type FilesPlan, planProjectFiles, writeProjectFiles } from './compose-files.js';
 import { confirmFiles } from './consent.js';
 import { prepareDirectory } from './directory.js';
-import { type RestoreOptions, wishOf } from './wish.js';
+import { type RestoreOptions, requestOf } from './request.js';
 
 const PATH = '/v1/restores';
 /** The plugin has its own, shorter limits for a repository that does not answer. */
@@ -32,9 +32,9 @@ interface PlannedProject {
 
 /** Runs `backup restore`. */
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
-  const wish = wishOf(call);
-  const plan = await context.admin.post<RestorePlan>(`${PATH}/plan`, wish, READ_TIMEOUT_MS);
-  const restore = new Restore(context, { ...wish, repository: plan.repository }, plan);
+  const request = requestOf(call);
+  const plan = await context.admin.post<RestorePlan>(`${PATH}/plan`, request, READ_TIMEOUT_MS);
+  const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options, call.options.all);
   if (call.options.dryRun) return restore.preview(projects);
   if (plan.restores.length > 0) context.printError(tableOf(plan));
@@ -49,16 +49,16 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
 /** One run of the command. After a failure it goes on with the other volumes and projects. */
 class Restore {
   readonly #context: CommandContext;
-  readonly #wish: RestoreWish;
+  readonly #request: RestoreRequest;
   readonly #plan: RestorePlan;
   readonly #queue = randomUUID();
   readonly #restored: string[] = [];
   readonly #notes: string[];
   readonly #problems: string[];
 
-  constructor(context: CommandContext, wish: RestoreWish, plan: RestorePlan) {
+  constructor(context: CommandContext, request: RestoreRequest, plan: RestorePlan) {
     this.#context = context;
-    this.#wish = wish;
+    this.#request = request;
     this.#plan = plan;
     this.#notes = [...plan.notes];
     this.#problems = [...plan.problems];
@@ -114,8 +114,8 @@ class Restore {
   async #begin(planned: PlannedRestore): Promise<string> {
     if (planned.running !== undefined) return planned.running;
     if (planned.action === 'extract') await prepareDirectory(planned.target);
-    const request: BeginRestoreRequest = { wish: this.#wish, planned, queue: this.#queue };
-    const { operation, notes } = await this.#context.admin.post<BegunRestore>(PATH, request, READ_TIMEOUT_MS);
+    const body: BeginRestoreRequest = { request: this.#request, planned, queue: this.#queue };
+    const { operation, notes } = await this.#context.admin.post<BegunRestore>(PATH, body, READ_TIMEOUT_MS);
     this.#notes.push(...notes);
     return operation;
   }
@@ -156,7 +156,7 @@ class Restore {
     const untouched = volumes.filter(
       (volume) => present.includes(volume) && !this.#restored.includes(volume),
     );
-    if (this.#wish.project !== undefined && untouched.length > 0)
+    if (this.#request.project !== undefined && untouched.length > 0)
       this.#notes.push(`project ${name} has volumes that keep their present data: ${few(untouched)}`);
     if (!backup.files.some(({ path }) => backup.source.files.includes(path)))
       this.#notes.push(
@@ -167,7 +167,7 @@ class Restore {
 
   /** Each volume has its own operation, so one can fail after another has changed. */
   #warnOfMixedData(): void {
-    const { project } = this.#wish;
+    const { project } = this.#request;
     const failed = this.#plan.restores
       .map(({ target }) => target)
       .filter((one) => !this.#restored.includes(one));

@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { isOwnContainer } from '../../lib/container-labels.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
-import { type EngineClient, PATIENCE_MS } from './engine-client.js';
+import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
 import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
 import { type Lookup, type Place, placeholderId } from './lookup.js';
@@ -149,7 +149,7 @@ async function select(
 
 /** Newest first. A container that is gone, or whose host does not answer, keeps the time of the list. */
 async function withTimes(ctx: Ctx, client: EngineClient, group: readonly Listed[]) {
-  const limited = withDeadline(ctx, PATIENCE_MS);
+  const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const timed = group.map(async (one) => {
     const place = { host: one.host, name: asText(one.object['Id']) };
     const exact = await creationTime(limited, client, place).catch(() => NaN);

@@ -12,7 +12,7 @@ interface Owner {
 }
 
 const RESERVED_MS = 10_000;
-const PATIENCE_MS = 2000;
+const TIMEOUT_MS = 2000;
 
 /**
  * Runs the action while this host holds the lock for the name. If etcd is unavailable, the action runs without the lock.
@@ -29,14 +29,14 @@ export async function reserveName<T>(
     return await action();
   } finally {
     // The caller may have gone.
-    const signal = AbortSignal.timeout(PATIENCE_MS);
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
     await lease?.revoke({ ...ctx, signal }).catch(() => undefined);
   }
 }
 
 async function lock(ctx: Ctx, { node, state }: Owner, name: string): Promise<Lease | null> {
   try {
-    const limited = withDeadline(ctx, PATIENCE_MS);
+    const limited = withDeadline(ctx, TIMEOUT_MS);
     const lease = await state.lease(limited, RESERVED_MS);
     return await revokeUnlessHeld(ctx, lease, async () => {
       const key = keys.containerName(name);

@@ -15,7 +15,7 @@ export interface EngineClientDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
-  /** How long a host with a heartbeat may take to connect, or to answer a patient call, in milliseconds. Default: 10 s. */
+  /** How long a host with a heartbeat may take to connect, or to answer a call with `waitsIfBusy`, in milliseconds. Default: 10 s. */
   readonly busyMs?: number;
 }
 
@@ -54,19 +54,19 @@ export interface Asking {
   /** Default: all hosts. */
   readonly hosts?: readonly EngineHost[];
   /** Also wait for hosts that are busy. This is for calls that would fail without their answer. */
-  readonly isPatient?: boolean;
+  readonly waitsIfBusy?: boolean;
 }
 
 interface Silence {
   readonly reason: string;
-  /** The call was patient. Otherwise a patient one asks again. */
-  readonly isPatient: boolean;
+  /** The call had the long timeout. Otherwise a call with that timeout asks again. */
+  readonly waitsIfBusy: boolean;
   /** Other calls leave the host out until then. By the monotonic clock. */
   readonly until: number;
 }
 
 /** No other host delays a call for longer, unless the call needs its answer. */
-export const PATIENCE_MS = 1800;
+export const ANSWER_TIMEOUT_MS = 1800;
 const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
 /** One command consists of several calls. Only the first one waits for a host that does not answer. */
@@ -137,7 +137,7 @@ export class EngineClient {
     let known = this.#versions.get(host.node);
     if (!known || performance.now() >= known.until) {
       // Other callers wait for it too, so it does not end with this one.
-      const signal = AbortSignal.timeout(this.isUnavailable(host) ? PATIENCE_MS : this.#busyMs);
+      const signal = AbortSignal.timeout(this.isUnavailable(host) ? ANSWER_TIMEOUT_MS : this.#busyMs);
       const found = this.#send({ ...ctx, signal }, host, { path: '/version', version: '' }).then(
         ({ text }) => (parseJson(text) ?? {}) as ApiVersions,
       );
@@ -157,30 +157,30 @@ export class EngineClient {
   async askAll(
     ctx: Ctx,
     request: EngineRequest | ((host: EngineHost) => EngineRequest),
-    { hosts = this.hosts(), isPatient = false }: Asking = {},
+    { hosts = this.hosts(), waitsIfBusy = false }: Asking = {},
   ): Promise<Answers> {
     const requestFor = typeof request === 'function' ? request : () => request;
     // `docker ps --size` reads all files of each container.
     const hasSizes = /[?&]size=(1|true)/.test(requestFor(this.own()).path);
-    const usualMs = isPatient ? this.#busyMs : PATIENCE_MS;
-    const patienceMs = hasSizes ? SIZES_MS : usualMs;
-    const limited = withDeadline(ctx, patienceMs);
+    const usualMs = waitsIfBusy ? this.#busyMs : ANSWER_TIMEOUT_MS;
+    const timeoutMs = hasSizes ? SIZES_MS : usualMs;
+    const limited = withDeadline(ctx, timeoutMs);
     const answers = await Promise.all(
       hosts.map(async (host) => {
         if (host.peer === null) return this.ask(ctx, host, requestFor(host));
         if (this.isUnavailable(host)) return { host, reason: `host ${host.name} is unavailable` };
         const silent = this.#silent.get(host.node);
-        if (silent && performance.now() < silent.until && (silent.isPatient || !isPatient))
+        if (silent && performance.now() < silent.until && (silent.waitsIfBusy || !waitsIfBusy))
           return { host, reason: silent.reason };
         try {
           const answer = await this.ask(limited, host, requestFor(host));
           this.#silent.delete(host.node);
           return answer;
         } catch (cause) {
-          const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
+          const late = `host ${host.name} did not answer within ${String(timeoutMs / 1000)} s`;
           const reason = limited.signal.aborted ? late : AppError.from(cause).message;
           if (!ctx.signal.aborted)
-            this.#silent.set(host.node, { reason, isPatient, until: performance.now() + SILENT_MS });
+            this.#silent.set(host.node, { reason, waitsIfBusy, until: performance.now() + SILENT_MS });
           return { host, reason };
         }
       }),

@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { linesOf } from '../../lib/lines.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { sleep } from '../../lib/sleep.js';
-import { type EngineClient, PATIENCE_MS } from './engine-client.js';
+import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
 import type { Lookup } from './lookup.js';
 import type { ApiRequest } from './request.js';
 
@@ -55,7 +55,7 @@ function eventsSince({ query, version }: ApiRequest, since: string | null) {
 /** All events of the past, in the order of time. */
 async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
   const { client, request, response } = merging;
-  const limited = withDeadline(ctx, PATIENCE_MS);
+  const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const lists = client.hosts().map(async (host) => {
     const events: { readonly time: bigint; readonly line: string }[] = [];
     try {
@@ -90,7 +90,7 @@ async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Pr
     if (isEndless) await sleep(PACE_MS, ctx.signal);
   } while (isEndless && !ctx.signal.aborted);
   await following.get(client.own().node);
-  await Promise.race([Promise.all(following.values()), sleep(PATIENCE_MS, ctx.signal)]);
+  await Promise.race([Promise.all(following.values()), sleep(ANSWER_TIMEOUT_MS, ctx.signal)]);
 }
 
 /** The events of one host. */

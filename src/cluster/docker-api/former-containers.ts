@@ -62,7 +62,7 @@ const REMEMBERED_MS = 24 * 3_600_000;
 /** All names share a fixed number of records of a limited size. So nobody has to delete old ones. */
 const RECORDS = 128;
 const PER_RECORD = 32;
-const PATIENCE_MS = 2000;
+const TIMEOUT_MS = 2000;
 /** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
 const SHORT_ID = /^[\da-f]{12}$/;
 
@@ -126,7 +126,7 @@ export class FormerContainers {
 
   /** Saves the former containers on this host and in etcd. Never rejects: a failure is only logged. */
   async #remember(ctx: Ctx, notes: readonly FormerContainer[]): Promise<void> {
-    const limited = withDeadline(ctx, PATIENCE_MS);
+    const limited = withDeadline(ctx, TIMEOUT_MS);
     const writes = [...Map.groupBy(notes, keyOf)].map(([key, formers]) => {
       this.#noted.set(key, formers.reduce(withFormer, this.#noted.get(key) ?? []));
       return this.#writes.run(key, limited.signal, () => this.#write(limited, key, formers));
@@ -222,7 +222,7 @@ export class FormerContainers {
   /** Reads one record from etcd. Returns null if etcd does not answer. */
   async #readShared(ctx: Ctx, key: string): Promise<readonly FormerContainer[] | null> {
     try {
-      const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key);
+      const entry = await this.#deps.state.get(withDeadline(ctx, TIMEOUT_MS), key);
       return (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
     } catch {
       return null;

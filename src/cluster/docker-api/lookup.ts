@@ -149,14 +149,14 @@ export class Lookup {
     return matches;
   }
 
-  async #askOthers(ctx: Ctx, search: Search, own: Match | null, isPatient: boolean): Promise<Findings> {
+  async #askOthers(ctx: Ctx, search: Search, own: Match | null, waitsIfBusy: boolean): Promise<Findings> {
     const { client } = this.#deps;
     const { collection, reference, version = '', isRemoval = false } = search;
     const hosts = client.hosts().filter(({ peer }) => peer !== null);
     const { found, missing } = await client.askAll(
       ctx,
       { path: pathOf(search), version },
-      { hosts, isPatient },
+      { hosts, waitsIfBusy },
     );
     const matches = found
       .filter(({ status }) => status === 200)

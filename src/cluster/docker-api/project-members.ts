@@ -7,7 +7,7 @@ import {
   type Answers,
   type EngineAnswer,
   type EngineClient,
-  PATIENCE_MS,
+  ANSWER_TIMEOUT_MS,
   withoutErrors,
 } from './engine-client.js';
 
@@ -18,17 +18,17 @@ export interface Members extends Pick<Answers, 'missing'> {
 
 /**
  * Asks all hosts for the containers of a Compose project. Stopped containers count too.
- * @param isPatient also wait for hosts that are busy
+ * @param waitsIfBusy also wait for hosts that are busy
  */
 export async function findMembers(
   ctx: Ctx,
   client: EngineClient,
   project: string,
-  isPatient: boolean,
+  waitsIfBusy: boolean,
 ): Promise<Members> {
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const path = `/containers/json?all=1&filters=${filters}`;
-  const { found, missing } = withoutErrors(await client.askAll(ctx, { path, version: '' }, { isPatient }));
+  const { found, missing } = withoutErrors(await client.askAll(ctx, { path, version: '' }, { waitsIfBusy }));
   const hosts = await Promise.all(
     found.map(async (answer) => ({ host: answer.host, ids: await membersIn(ctx, client, answer) })),
   );
@@ -41,7 +41,7 @@ async function membersIn(ctx: Ctx, client: EngineClient, { host, text }: EngineA
     if (!images.has(id)) {
       const request = { path: `/images/${id}/json`, version: '' };
       // A host that stops answering now counts as one whose image is gone.
-      const answer = await client.ask(withDeadline(ctx, PATIENCE_MS), host, request).catch(() => null);
+      const answer = await client.ask(withDeadline(ctx, ANSWER_TIMEOUT_MS), host, request).catch(() => null);
       images.set(id, answer?.status === 200 ? parseJson(answer.text) : null);
     }
     return images.get(id);

@@ -30,7 +30,7 @@ interface NewObject {
 interface Finding {
   readonly host: EngineHost | null;
   /** Why a host that may have the project has not answered. */
-  readonly doubt?: string;
+  readonly uncertainty?: string;
 }
 
 interface Choosing {
@@ -76,17 +76,18 @@ export class Projects {
    */
   async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
     const prompt = await this.#search(ctx, project, false);
-    const { host, doubt } = prompt.doubt === undefined ? prompt : await this.#search(ctx, project, true);
-    if (doubt === undefined) return host;
+    const { host, uncertainty } =
+      prompt.uncertainty === undefined ? prompt : await this.#search(ctx, project, true);
+    if (uncertainty === undefined) return host;
     throw new AppError(
       'unavailable',
-      `cannot find out on which host project ${project} is: ${doubt}; try again`,
+      `cannot find out on which host project ${project} is: ${uncertainty}; try again`,
     );
   }
 
-  async #search(ctx: Ctx, project: string, isPatient: boolean): Promise<Finding> {
+  async #search(ctx: Ctx, project: string, waitsIfBusy: boolean): Promise<Finding> {
     const label = [`${PROJECT_LABEL}=${project}`];
-    const { found, missing } = await findMembers(ctx, this.#client, project, isPatient);
+    const { found, missing } = await findMembers(ctx, this.#client, project, waitsIfBusy);
     const host = chooseOne(project, found);
     if (host) {
       this.#new.delete(project);
@@ -97,8 +98,8 @@ export class Projects {
     // They can move while a host is waited for.
     const newBefore = this.#newOf(project).map(({ id }) => id);
     const [volumes, networks] = await Promise.all([
-      this.#list(ctx, '/volumes', { label, driver: ['local'] }, isPatient),
-      this.#list(ctx, '/networks', { label }, isPatient),
+      this.#list(ctx, '/volumes', { label, driver: ['local'] }, waitsIfBusy),
+      this.#list(ctx, '/networks', { label }, waitsIfBusy),
     ]);
     const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
     if (reportedVolumes) return reportedVolumes;
@@ -110,11 +111,11 @@ export class Projects {
     // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
     const unanswered = [...missing, ...volumes.missing, ...networks.missing];
     const slow = unanswered.find((one) => !this.#client.isUnavailable(one.host));
-    return !rest && slow ? { host: null, doubt: slow.reason } : { host: rest };
+    return !rest && slow ? { host: null, uncertainty: slow.reason } : { host: rest };
   }
 
   /**
-   * A doubt, if the last report of one of these hosts has the project.
+   * An uncertainty, if the last report of one of these hosts has the project.
    * @throws `unavailable` if that host is
    */
   async #findInReports(ctx: Ctx, project: string, missing: Answers['missing']): Promise<Finding | null> {
@@ -123,7 +124,7 @@ export class Projects {
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
       if (this.#client.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
       // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
-      return { host: null, doubt: reason };
+      return { host: null, uncertainty: reason };
     }
     return null;
   }
@@ -165,10 +166,10 @@ export class Projects {
     if (choosing?.specs.size === 0) this.#choices.delete(project);
   }
 
-  async #list(ctx: Ctx, path: string, filters: object, isPatient: boolean) {
+  async #list(ctx: Ctx, path: string, filters: object, waitsIfBusy: boolean) {
     const query = `filters=${encodeURIComponent(JSON.stringify(filters))}`;
     const request = { path: `${path}?${query}`, version: '' };
-    const { found, missing } = withoutErrors(await this.#client.askAll(ctx, request, { isPatient }));
+    const { found, missing } = withoutErrors(await this.#client.askAll(ctx, request, { waitsIfBusy }));
     const hosts = found.map((answer) => ({ host: answer.host, ids: idsIn(answer) }));
     return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
   }

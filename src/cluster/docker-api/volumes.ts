@@ -103,7 +103,7 @@ async function askAllAndWaitFor(
   return { found: [first, ...found], missing };
 }
 
-/** Returns whether a container on any host has a volume. In doubt it has: people remove the volumes that are dangling. */
+/** Returns whether a container on any host has a volume. If that is unknown, it says yes: people remove the volumes that are dangling. */
 async function findUsed(
   ctx: Ctx,
   { client, inventory, nodes }: VolumesDeps,

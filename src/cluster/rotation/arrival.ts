@@ -8,7 +8,7 @@ import type { Operation, State } from '../state/state.js';
 import { readRotation } from './progress.js';
 
 /** A host that has received the authority normally reports within seconds. A rotation waits for it at most this long. */
-const PATIENCE_MS = 10 * 60_000;
+const JOIN_TIMEOUT_MS = 10 * 60_000;
 const REVOKE_MS = 5000;
 
 /**
@@ -25,7 +25,7 @@ export async function expectArrival(
   const { rotation, same } = await readRotation(ctx, state);
   if (rotation?.step === 'issue') throw rotationInProgress();
   const value = records.arrival.encode({ schema: 1, node, hostname });
-  const lease = await state.lease(ctx, PATIENCE_MS);
+  const lease = await state.lease(ctx, JOIN_TIMEOUT_MS);
   const arrival = { put: keys.arrival(node), value, lease };
   const then: Operation[] = [arrival, { delete: keys.rotationProgress(node) }];
   // Writes the unchanged record again. If another host is about to start the next step, its transaction then fails, and it
@@ -37,7 +37,7 @@ export async function expectArrival(
   if (held === null) throw rotationInProgress();
   setTimeout(() => {
     lease.revoke({ ...ctx, signal: AbortSignal.timeout(REVOKE_MS) }).catch(() => undefined);
-  }, PATIENCE_MS).unref();
+  }, JOIN_TIMEOUT_MS).unref();
 }
 
 function rotationInProgress(): AppError {

@@ -41,7 +41,7 @@ export interface RecoverParts extends EtcdContainerOptions {
 }
 
 const READ_TIMEOUT_MS = 300_000;
-const PATIENCE_MS = 600_000;
+const GIVE_UP_MS = 600_000;
 
 /**
  * Replaces the etcd of the cluster. Can run again after a crash.
@@ -82,7 +82,7 @@ async function readSource(
     return await readStateBackup(paths, backup ?? (await backUpMember(ctx, name, parts)));
   } catch (err) {
     const { mtimeMs } = await stat(paths.view(paths.transition));
-    if (ctx.signal.aborted || Date.now() - mtimeMs < PATIENCE_MS || !(await hasMemberData(paths))) throw err;
+    if (ctx.signal.aborted || Date.now() - mtimeMs < GIVE_UP_MS || !(await hasMemberData(paths))) throw err;
     ctx.log.error(
       { err },
       'recovery canceled, nothing was changed: cannot read the state backup or the data of the etcd member',

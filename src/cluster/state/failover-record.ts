@@ -1,4 +1,4 @@
-/** The format of the record of a project that has asked for failover. It contains no secret: those are in the parcel. */
+/** The format of the record of a project that has asked for failover. It contains no secret: those are in the bundle. */
 import { z } from 'zod';
 import { type Codec, codec } from './codec.js';
 
@@ -7,8 +7,8 @@ export const failoverName = z
   .string()
   .regex(/^([a-z0-9][a-z0-9_-]{0,99}|container\.[a-zA-Z0-9][\w.-]{0,179})$/);
 
-/** Checks the version of a parcel. It is random, because a hash would let readers of etcd guess passwords. */
-export const parcelVersion = z.string().regex(/^[0-9a-f]{16}$/);
+/** Checks the version of a bundle. It is random, because a hash would let readers of etcd guess passwords. */
+export const bundleVersion = z.string().regex(/^[0-9a-f]{16}$/);
 
 const texts = z.array(z.string()).readonly();
 
@@ -19,15 +19,15 @@ export const failoverRecord = codec('failover', {
   node: z.string(),
   /** The host that takes over. Null: none can, and `problems` says why. */
   standby: z.string().nullable(),
-  /** The parcel that the standby has, or that a takeover starts. Null while none is complete: then nothing may fail over. */
-  version: parcelVersion.nullable(),
+  /** The bundle that the standby has, or that a takeover starts. Null while none is complete: then nothing may fail over. */
+  version: bundleVersion.nullable(),
   /** Why it cannot fail over now, with the remedies. */
   problems: texts,
   /** The names of the containers that should run. A shutdown of the host does not change them. */
   running: texts,
   /** The names of the openebs volumes that its containers mount. */
   volumes: texts,
-  /** The IDs of its containers, and the host that has recorded them. New containers need a new parcel. */
+  /** The IDs of its containers, and the host that has recorded them. New containers need a new bundle. */
   observed: z.looseObject({ node: z.string(), containers: texts }).optional(),
   /** Counts its failovers. */
   number: z.int().nonnegative(),

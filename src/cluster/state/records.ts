@@ -115,8 +115,8 @@ const reservation = z.looseObject({
 /** The part of a volume's record that names the operation which has reserved it. */
 export type Reservation = z.infer<typeof reservation>;
 
-/** An operation writes files into the volume, and no container may mount it before they are complete (services/snapshots/filling/). */
-const filling = z.looseObject({
+/** An operation writes files into the volume, and no container may mount it before they are complete (services/snapshots/populating/). */
+const populating = z.looseObject({
   /** ID and kind of the operation, and the node that runs it. */
   operation: id,
   kind: z.string(),
@@ -126,7 +126,7 @@ const filling = z.looseObject({
 });
 
 /** The part of a volume's record that says that its files are incomplete. */
-export type FillingMark = z.infer<typeof filling>;
+export type PopulatingMark = z.infer<typeof populating>;
 
 /** What the record of a volume gets when it moves to the trash. */
 const deletion = z.object({
@@ -270,7 +270,7 @@ export const records = {
     /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),
-    filling: filling.optional(),
+    populating: populating.optional(),
     /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
     cloning: z.object({ originId: id }).optional(),
     /** Missing if the volume has no snapshot. */

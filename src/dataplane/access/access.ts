@@ -60,7 +60,7 @@ export interface Device {
 /** How `detach` treats a device that is still in use. */
 export interface DetachOptions {
   /** How long to wait while a stopping container still has the device mounted, in milliseconds; 10 s by default. */
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   /**
    * Removes the device at once, even if it is mounted: its users get I/O errors. The kernel cannot remove a direct device
    * that is mounted. That one stays as `failed`, with the lock of its file, until the next `detach` or `attach` finds it unused.
@@ -194,20 +194,20 @@ export async function growDevice(
 export type IsDeviceInUse = (device: string) => Promise<boolean>;
 
 /** On a busy host, the kernel frees a container's mount namespace seconds after Docker reports the container as stopped. */
-const PATIENCE_MS = 10_000;
+const UNUSED_TIMEOUT_MS = 10_000;
 const POLL_MS = 20;
 
 /**
  * Waits until nobody has the device mounted, or until its name belongs to another device.
- * @throws `in_use` if the device is still mounted after `patienceMs`
+ * @throws `in_use` if the device is still mounted after `timeoutMs`
  */
 export async function waitUntilUnused(
   ctx: Ctx,
   device: string,
-  patienceMs = PATIENCE_MS,
+  timeoutMs = UNUSED_TIMEOUT_MS,
   isInUse: IsDeviceInUse = isDeviceInUse,
 ): Promise<void> {
-  const deadline = performance.now() + patienceMs;
+  const deadline = performance.now() + timeoutMs;
   const sequence = sequenceOf(device);
   while ((await isInUse(device)) && sequence === sequenceOf(device)) {
     if (ctx.signal.aborted || performance.now() > deadline) {

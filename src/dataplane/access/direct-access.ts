@@ -51,9 +51,9 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
   /** The open devices by volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
   const handles = new Map<string, FileHandle>();
   const devices = new KnownDevices(options);
-  async function remove(ctx: Ctx, volumeId: string, patienceMs?: number): Promise<void> {
+  async function remove(ctx: Ctx, volumeId: string, timeoutMs?: number): Promise<void> {
     const { device } = (await devices.find(volumeId)) ?? {};
-    if (device !== undefined) await waitUntilUnused(ctx, device, patienceMs);
+    if (device !== undefined) await waitUntilUnused(ctx, device, timeoutMs);
     await handles.get(volumeId)?.close();
     handles.delete(volumeId);
     await waitUntilGone(ctx, devices, volumeId);
@@ -74,9 +74,9 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
       const found = await devices.find(spec.volumeId);
       await growDevice(found?.device ?? null, spec, (device) => options.mounter.growDevice(ctx, device));
     },
-    async detach(ctx, volumeId, { patienceMs, force = false } = {}) {
+    async detach(ctx, volumeId, { timeoutMs, force = false } = {}) {
       const found = force ? await devices.find(volumeId) : null;
-      if (found === null) return remove(ctx, volumeId, patienceMs);
+      if (found === null) return remove(ctx, volumeId, timeoutMs);
       return options.mounter.cutOff(ctx, found.device, found.file ?? '');
     },
     list: (isQuick) => devices.list(isQuick),

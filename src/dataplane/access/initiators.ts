@@ -68,12 +68,12 @@ export function createInitiatorAccess(options: InitiatorOptions, protocol: Proto
   const { drainSeconds, isBusy, isInUse, roles } = options;
 
   /** Removes the initiator. Only `force` removes a mounted device, whose containers get I/O errors and lose their last writes. */
-  async function remove(ctx: Ctx, volumeId: string, { patienceMs, force = false }: DetachOptions = {}) {
+  async function remove(ctx: Ctx, volumeId: string, { timeoutMs, force = false }: DetachOptions = {}) {
     const name = initiatorName(volumeId);
     // An initiator that does not answer cannot prevent a forced removal.
     const { status } = force ? { status: null } : await roles.observe(ctx, name);
     if (typeof status?.device === 'string') {
-      await waitUntilUnused(ctx, status.device, patienceMs, isInUse).catch((reason: unknown) =>
+      await waitUntilUnused(ctx, status.device, timeoutMs, isInUse).catch((reason: unknown) =>
         explainUnfinished(ctx, { roles, protocol }, name, reason),
       );
       if (isBusy?.(status.device) === true) throw busyError(status.device);

@@ -89,7 +89,7 @@ let starting = 0;
 /** The time that a role gets to stop when it falls asleep. An idle role only has to sync its file. */
 const SLEEP_SECONDS = 10;
 /** How long to wait for a role in the state `error`, which retries automatically. */
-const ERROR_PATIENCE_MS = 1500;
+const ERROR_GRACE_MS = 1500;
 const ENGINE_RETRY_MS = 100;
 /**
  * How long a role may be silent before it counts as stopped. A start and a `docker restart` take less time. The plugin doubles
@@ -308,7 +308,7 @@ async function waitReady(
   let answeredAt = performance.now();
   let errorAt = Infinity;
   let command: 'status' | 'wait' = 'status';
-  while (!ctx.signal.aborted && performance.now() - errorAt < ERROR_PATIENCE_MS) {
+  while (!ctx.signal.aborted && performance.now() - errorAt < ERROR_GRACE_MS) {
     if (performance.now() - answeredAt > goneMs) return null;
     const answer = askRole(ctx, directory, command, APPLY_MS);
     const status: RoleStatus | null = await answer.catch(ignoreAfterAbort(ctx));

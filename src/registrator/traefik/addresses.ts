@@ -40,8 +40,8 @@ export interface Translation {
   /** Set if the address names the container, but other hosts do not reach the port. The text must not be used. */
   readonly unreachable?: Unreachable;
   /** Set if the text is unchanged, and may not work. It has only the host, because the rest may have a password. */
-  readonly doubt?: string;
-  /** True if the doubt is about an IP address on a network of the container. On other hosts, any container may have it. */
+  readonly warning?: string;
+  /** True if the warning is about an IP address on a network of the container. On other hosts, any container may have it. */
   readonly isAmbiguous?: boolean;
 }
 
@@ -90,11 +90,11 @@ export function translateAddress(text: string, owner: AddressOwner, nameCheck: N
   const address = parseAddress(text);
   const { start, name, port, hasTls, rest } = address;
   if (!isOwn(address, owner.container) || port === undefined)
-    return { text, ...doubtAbout(address, owner.container) };
+    return { text, ...warningAbout(address, owner.container) };
   if (nameCheck === 'byScheme' ? hasTls : nameCheck === 'always')
     return {
       text,
-      doubt: `its certificate has to match ${quote(name)}, which only Docker's networks on its host know: write a name that all hosts resolve, with the published port`,
+      warning: `its certificate has to match ${quote(name)}, which only Docker's networks on its host know: write a name that all hosts resolve, with the published port`,
     };
   const found = owner.find('address', port);
   if ('problem' in found) return { text, unreachable: found };
@@ -115,23 +115,26 @@ function isOwn({ name, isPortWritten }: Address, container: Whereabouts): boolea
   return container.names.includes(name) && !mayBePublic;
 }
 
-function doubtAbout(address: Address, container: Whereabouts): Pick<Translation, 'doubt' | 'isAmbiguous'> {
+function warningAbout(
+  address: Address,
+  container: Whereabouts,
+): Pick<Translation, 'warning' | 'isAmbiguous'> {
   const { name } = address;
   if (LOCAL_HOSTS.includes(name) || isLoopback(name))
     return {
-      doubt: `${quote(name)} means another machine for a Traefik on another host: write the address of the host`,
+      warning: `${quote(name)} means another machine for a Traefik on another host: write the address of the host`,
     };
   const isAmbiguous = container.subnets.some((subnet) => isInSubnet(name, subnet));
   if (isAmbiguous || isInDefaultPool(name, container.hostAddress))
     return {
-      doubt: `${quote(name)} is on a Docker network, so it means another machine for a Traefik on another host: ${remedyFor(address, container)}`,
+      warning: `${quote(name)} is on a Docker network, so it means another machine for a Traefik on another host: ${remedyFor(address, container)}`,
       isAmbiguous,
     };
   // No top-level domain has an underscore, but the networks of Compose do.
   const isOfDocker = /^[\w-]+$|_[\w-]*$/.test(name) || withoutNetwork(name, container) !== name;
   if (!isOfDocker) return {};
   return {
-    doubt: `only a Traefik on the network of ${quote(name)} finds that name: ${remedyFor(address, container)}. If it is no container, write its IP address`,
+    warning: `only a Traefik on the network of ${quote(name)} finds that name: ${remedyFor(address, container)}. If it is no container, write its IP address`,
   };
 }
 

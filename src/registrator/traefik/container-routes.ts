@@ -158,8 +158,8 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
   });
   if (mistake !== null)
     routes.problems.push(`the routers with the middleware ${name} serve nothing, because ${mistake}`);
-  for (const doubt of new Set(translations.flatMap((one) => one.doubt ?? [])))
-    if (doubt !== mistake) routes.problems.push(`the middleware ${name} may not work, because ${doubt}`);
+  for (const warning of new Set(translations.flatMap((one) => one.warning ?? [])))
+    if (warning !== mistake) routes.problems.push(`the middleware ${name} may not work, because ${warning}`);
 }
 
 /** Says which address keeps the middleware from working. Returns null if none does. */
@@ -169,7 +169,7 @@ function wrongAddressIn(
   container: Container,
 ): string | null {
   // Traefik lets the caller in if any program at that address answers with 200.
-  const ambiguous = translations.find((one) => one.isAmbiguous)?.doubt;
+  const ambiguous = translations.find((one) => one.isAmbiguous)?.warning;
   if ('forwardAuth' in given && ambiguous !== undefined) return ambiguous;
   const [unreachable] = translations.flatMap((one) => one.unreachable ?? []);
   // A stopped container has no published ports, and that is no mistake.
@@ -266,10 +266,10 @@ function serviceOf(name: string, given: JsonObject, context: Context, problems: 
   const { container, protocol } = context;
   const { server: labels, ...balancer } = asObject(given['loadBalancer']);
   const checkPort = Number(asObject(balancer['healthCheck'])['port'] ?? 0);
-  const { doubt, withoutCheck, ...found }: Server = container.serving
+  const { warning, withoutCheck, ...found }: Server = container.serving
     ? serverOf(asObject(labels), checkPort, context)
     : {};
-  if (doubt !== undefined) problems.push(`the service ${name} may not work, because ${doubt}`);
+  if (warning !== undefined) problems.push(`the service ${name} may not work, because ${warning}`);
   if (withoutCheck !== undefined)
     problems.push(`the service ${name} has no health check, because ${withoutCheck}`);
   return { protocol, kind: 'services', name, settings: { ...given, loadBalancer: balancer }, ...found };
@@ -277,7 +277,7 @@ function serviceOf(name: string, given: JsonObject, context: Context, problems: 
 
 interface Server extends Pick<Definition, 'server' | 'check' | 'unreachable'> {
   /** Why its URL may not work. */
-  readonly doubt?: string | undefined;
+  readonly warning?: string | undefined;
   /** Why Traefik cannot check its health. */
   readonly withoutCheck?: string;
 }
@@ -312,9 +312,9 @@ function serverAtUrl({ port, scheme, ...server }: JsonObject, checkPort: number,
   if (!/^[a-z][a-z\d+.-]*:\/\/[!-~]+$/i.test(url) || !URL.canParse(url))
     return invalid('server.url is not a valid URL: correct it');
   // As for any server of the Docker provider, a serversTransport names the certificate.
-  const { text, endpoint: found, unreachable, doubt } = translateAddress(url, context, 'never');
+  const { text, endpoint: found, unreachable, warning } = translateAddress(url, context, 'never');
   if (unreachable) return { unreachable };
-  const translated = { server: { ...server, url: text }, doubt };
+  const translated = { server: { ...server, url: text }, warning };
   if (checkPort === 0) return translated;
   if (checkPort < 0 || checkPort > 65_535)
     return { ...translated, ...unchecked('healthcheck.port is no port: use a number from 1 to 65535') };

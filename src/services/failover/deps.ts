@@ -3,7 +3,7 @@ import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { ReceivedParcels } from './parcels.js';
+import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
 
 /** The parts that the protection and the takeover share. */
@@ -12,5 +12,5 @@ export interface FailoverDeps extends SendingDeps {
   readonly disks: Pick<DiskWatch, 'failingMs' | 'problem' | 'require'>;
   readonly liveness: Liveness;
   readonly failovers: FailoverRecords;
-  readonly parcels: ReceivedParcels;
+  readonly bundles: ReceivedBundles;
 }

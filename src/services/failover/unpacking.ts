@@ -1,18 +1,18 @@
-/** Creates a project on this host from the parcel that it has received as a standby. No step calls another host. */
+/** Creates a project on this host from the bundle that it has received as a standby. No step calls another host. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { SavedContainer } from '../projects/manifest.js';
 import { createContainers, createNetworks } from '../projects/replacement.js';
 import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
-import type { Parcel } from '../projects/sending/parcel.js';
+import type { Bundle } from '../projects/sending/bundle.js';
 import { syncCopies } from '../projects/sending/routes.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import type { FailoverRecord } from '../../cluster/state/failover-record.js';
 import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
-import type { StandbyParcel } from './parcels.js';
+import type { StandbyBundle } from './bundles.js';
 import { titleOf } from './records.js';
 
 /** Projects that arrive together can share files and directories. The second one must not replace what the first one has mounted. */
@@ -21,7 +21,7 @@ const fileTurns = new KeyedMutex();
 /**
  * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
  * containers for `startContainers`: those that should run have `wasRunning`.
- * @throws `not_found` if the parcel or a volume is missing; `conflict` if the engine refuses
+ * @throws `not_found` if the bundle or a volume is missing; `conflict` if the engine refuses
  */
 export async function unpackReceived(
   ctx: Ctx,
@@ -29,15 +29,15 @@ export async function unpackReceived(
   { name, version, running }: Pick<FailoverRecord, 'name' | 'version' | 'running'>,
 ): Promise<SavedContainer[]> {
   const { engine } = deps;
-  const received = await deps.parcels.get({ name, version: version ?? '' });
-  const parcel = await sparingNewerTags(ctx, engine, received.parcel);
-  await requireVolumes(ctx, deps, parcel);
+  const received = await deps.bundles.get({ name, version: version ?? '' });
+  const bundle = await sparingNewerTags(ctx, engine, received.bundle);
+  await requireVolumes(ctx, deps, bundle);
   await fileTurns.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
-  await introduceVolumes(ctx, deps, deps.node, parcel);
+  await introduceVolumes(ctx, deps, deps.node, bundle);
   await reserveFixedSubnets(ctx, deps, name);
-  await createNetworks(ctx, deps, parcel.networks);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
-  return parcel.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
+  await createNetworks(ctx, deps, bundle.networks);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(bundle) }, bundle);
+  return bundle.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
 }
 
 /**
@@ -45,21 +45,21 @@ export async function unpackReceived(
  * these to a network of this project.
  */
 async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): Promise<void> {
-  const { failovers, node, parcels } = deps;
+  const { failovers, node, bundles } = deps;
   const from = failovers.get(own)?.arrival?.from;
   const arrives = (record: FailoverRecord) =>
     record.arrival ? record.node === node : record.node === from && record.standby === node;
   for (const { name, running, version } of failovers.all().filter(arrives)) {
     if (name === own || version === null || running.length === 0) continue;
-    const received = await parcels.find({ name, version });
+    const received = await bundles.find({ name, version });
     // That project reports its own failures.
-    if (received && hasFixedAddress(received.parcel))
-      await createNetworks(ctx, deps, received.parcel.networks).catch(() => undefined);
+    if (received && hasFixedAddress(received.bundle))
+      await createNetworks(ctx, deps, received.bundle.networks).catch(() => undefined);
   }
 }
 
 /** The engine would create an empty volume in place of a missing one. */
-async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: Parcel): Promise<void> {
+async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: Bundle): Promise<void> {
   for (const { name, id } of volumes)
     if (id !== null && (await records.fetch(ctx, name))?.id !== id)
       throw new AppError(
@@ -69,24 +69,24 @@ async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: 
 }
 
 /** Overwrites only what the project itself has left on this host: anything else may belong to something else. */
-async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel): Promise<void> {
+async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle): Promise<void> {
   const placed = new Set(received.placed);
   for (const file of received.files.filter(({ path }) => !placed.has(path)))
     if (await mustPlace(ctx, deps, received, file)) placed.add(file.path);
   if (placed.size > (received.placed?.length ?? 0))
-    await deps.parcels.save({ ...received, placed: [...placed] });
+    await deps.bundles.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
     await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
   await syncCopies(ctx, deps, [...placed]);
   // From now on, a difference is the repair of a user, which the next try must keep.
-  if (placed.size > 0) await deps.parcels.save({ ...received, placed: [] });
+  if (placed.size > 0) await deps.bundles.save({ ...received, placed: [] });
 }
 
 async function mustPlace(
   ctx: Ctx,
-  { hosts, node, parcels }: FailoverDeps,
-  { name, placed }: StandbyParcel,
-  { path, base64 }: StandbyParcel['files'][number],
+  { hosts, node, bundles }: FailoverDeps,
+  { name, placed }: StandbyBundle,
+  { path, base64 }: StandbyBundle['files'][number],
 ): Promise<boolean> {
   if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
   const archive = Buffer.from(base64, 'base64');
@@ -99,7 +99,7 @@ async function mustPlace(
   if (present && digestOf(present) === digestOf(archive)) return false;
   // Another project has created the directory for its own files. After the first try, a user may have deleted the others.
   if (present && placed === undefined && isPartOf(present, archive)) return true;
-  if (present && isReplaceable(present, (await parcels.formerFiles(name))[path], names)) return true;
+  if (present && isReplaceable(present, (await bundles.formerFiles(name))[path], names)) return true;
   ctx.log.warn(
     { project: titleOf(name), path },
     'this host keeps its own version of a file of the project: check it before you run Compose',

@@ -3,7 +3,7 @@ import type { DockerVolumes } from '../../docker/docker-volumes.js';
 import type { Engine } from '../../docker/engine.js';
 import type { ProjectEngine } from '../../docker/project-engine.js';
 import type { Operations } from '../../operations/operations.js';
-import type { Fillings } from '../snapshots/filling/fillings.js';
+import type { Populator } from '../snapshots/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { Directories } from './directories.js';
 
@@ -15,7 +15,7 @@ export interface ImportDeps extends Pick<
   readonly engine: ProjectEngine;
   readonly containers: Pick<Engine, 'containers'>;
   readonly dockerVolumes: DockerVolumes;
-  readonly fillings: Fillings;
+  readonly populator: Populator;
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;

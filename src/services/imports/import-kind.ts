@@ -18,8 +18,8 @@ import { AppError, hasCode } from '../../errors.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { few, quote } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Filling } from '../snapshots/filling/fillings.js';
-import { rejectUnlessRoom } from '../snapshots/filling/space.js';
+import type { Population } from '../snapshots/populating/populator.js';
+import { rejectUnlessRoom } from '../snapshots/populating/space.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import type { ImportDeps } from './deps.js';
 import type { Copying, Directories, Equality } from './directories.js';
@@ -41,7 +41,7 @@ const checkpointShape = z.object({
    */
   phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
   /** What the user must check after the import. */
-  doubts: z.array(z.string()).default([]),
+  warnings: z.array(z.string()).default([]),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -110,7 +110,7 @@ class Import {
   async create(ctx: Ctx): Promise<void> {
     for (const source of this.#sources) {
       const options = { ...this.#operation.parameters.options, size: this.#sizeOf(source).option };
-      await this.#deps.fillings.create(ctx, this.#fillingOf(source), { options });
+      await this.#deps.populator.create(ctx, this.#populationOf(source), { options });
     }
     const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
     await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
@@ -149,14 +149,14 @@ class Import {
   }
 
   async replace(ctx: Ctx): Promise<void> {
-    const { fillings } = this.#deps;
+    const { populator } = this.#deps;
     await this.#save(ctx, { phase: 'replacing' });
     await this.#users.remove(ctx);
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
     const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
     // Otherwise a power failure could bring the local volume back, and it would hide the new one.
     if (directory !== undefined) await this.#directories.syncVolumes(ctx, directory);
-    for (const source of this.#sources) await fillings.complete(ctx, this.#fillingOf(source));
+    for (const source of this.#sources) await populator.complete(ctx, this.#populationOf(source));
   }
 
   async finish(ctx: Ctx): Promise<void> {
@@ -169,7 +169,7 @@ class Import {
     const namesakes = (await this.#originals.namesakes(ctx)).map(
       ({ name }) => `the local volume ${name} has what containers wrote while the plugin was down`,
     );
-    await this.#operation.remark(ctx, [...results, ...namesakes, ...this.#checkpoint().doubts].join('; '));
+    await this.#operation.remark(ctx, [...results, ...namesakes, ...this.#checkpoint().warnings].join('; '));
     await this.#users.createAndStart(ctx);
   }
 
@@ -184,7 +184,7 @@ class Import {
       if (isBack === undefined) continue;
       if (!isBack) orphans.push(source.name);
       // The copies go before the containers start: on a full disk, nothing works before that.
-      const ending = this.#deps.fillings[isBack ? 'abandon' : 'complete'](ctx, this.#fillingOf(source));
+      const ending = this.#deps.populator[isBack ? 'abandon' : 'complete'](ctx, this.#populationOf(source));
       await ending.catch((reason: unknown) => notFreed.push(reason));
     }
     // The containers need their originals, and nobody else would start them later.
@@ -250,7 +250,7 @@ class Import {
     directory: string,
     work: (pair: Copying) => Promise<Result>,
   ): Promise<Result> {
-    return this.#deps.fillings.write(ctx, this.#fillingOf(source), (to) =>
+    return this.#deps.populator.write(ctx, this.#populationOf(source), (to) =>
       this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),
     );
   }
@@ -288,8 +288,8 @@ class Import {
       await this.#catchUp(ctx, source);
     } catch (reason) {
       ctx.log.warn({ volume: source.name, err: finalErrorOf(ctx, reason) }, 'cannot copy the last changes');
-      const doubt = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
-      await this.#save(ctx, { doubts: [...new Set([...this.#checkpoint().doubts, doubt])] });
+      const warning = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
+      await this.#save(ctx, { warnings: [...new Set([...this.#checkpoint().warnings, warning])] });
     }
   }
 
@@ -297,7 +297,7 @@ class Import {
     return { ...source, identity: this.#checkpoint().identities[this.#sources.indexOf(source)] ?? '' };
   }
 
-  #fillingOf({ name }: Source): Filling {
+  #populationOf({ name }: Source): Population {
     return { operation: this.#operation.id, kind: IMPORT, volume: name };
   }
 

@@ -149,11 +149,11 @@ export class Imports {
   }
 
   async #begin(ctx: Ctx, subject: string, plan: ImportPlan): Promise<BegunImport> {
-    const { fillings, node, operations } = this.#deps;
+    const { populator, node, operations } = this.#deps;
     rejectUnfitOptions(plan.options);
     for (const source of plan.sources) {
       await this.#rejectNamesake(ctx, source);
-      await fillings.check(ctx, source.name, plan.options);
+      await populator.check(ctx, source.name, plan.options);
     }
     await findUsers(ctx, this.#deps, plan);
     const { id } = await operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan });

@@ -16,7 +16,7 @@ import { MOVE, type MoveRequest } from './moves.js';
 import { settleRoute } from './remains.js';
 
 /** What the user has said about the new place. */
-interface Wish {
+interface RequestedPlace {
   /** A node ID. */
   readonly node: string | undefined;
   readonly pool: string | undefined;
@@ -36,16 +36,16 @@ export async function beginMove(
 ): Promise<OperationRecord | null> {
   const { operations, records, users } = deps;
   const { volume: name, restart, after } = request;
-  const wish = {
+  const requested = {
     node: request.node === undefined ? undefined : findNode(deps, request.node),
     pool: request.pool,
   };
-  rejectHostOfSharedPool(deps, wish);
-  const running = await findRunning(ctx, deps, name, wish);
+  rejectHostOfSharedPool(deps, requested);
+  const running = await findRunning(ctx, deps, name, requested);
   if (running !== undefined) return running;
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
-  const way = await chooseWay(ctx, deps, volume, wish);
+  const way = await chooseWay(ctx, deps, volume, requested);
   if (way === null) return null;
   const { from, to } = way;
   if (after === undefined) await users.check(ctx, [volume], restart);
@@ -63,13 +63,13 @@ async function chooseWay(
   ctx: Ctx,
   deps: MoveKindDeps,
   volume: VolumeRecord,
-  wish: Wish,
+  requested: RequestedPlace,
 ): Promise<Way | null> {
   const { node: host, pool: present } = activeReplica(volume);
-  if (host === null || deps.isSharedPool(wish.pool ?? present))
-    return chooseSharedWay(ctx, deps, volume, wish);
+  if (host === null || deps.isSharedPool(requested.pool ?? present))
+    return chooseSharedWay(ctx, deps, volume, requested);
   const from = { node: host, pool: present };
-  const { node, pool } = completeWish(wish, from);
+  const { node, pool } = completePlace(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(deps, volume.name, host);
   if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
@@ -78,7 +78,7 @@ async function chooseWay(
 }
 
 /** Leaves the host open only if the user has named neither a host nor a pool. */
-function completeWish({ node, pool }: Wish, from: Place): Wish & Pick<Place, 'pool'> {
+function completePlace({ node, pool }: RequestedPlace, from: Place): RequestedPlace & Pick<Place, 'pool'> {
   return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
 }
 
@@ -87,11 +87,11 @@ async function chooseSharedWay(
   ctx: Ctx,
   deps: MoveKindDeps,
   volume: VolumeRecord,
-  wish: Wish,
+  requested: RequestedPlace,
 ): Promise<Way | null> {
   const { id, name } = volume;
   const { pool: present } = activeReplica(volume);
-  const { pool } = wish;
+  const { pool } = requested;
   if (pool === present) return null;
   if (pool === undefined) {
     const text = `volume ${name} is in pool ${present}, which all hosts share: it needs no move. To take it out of that pool, name another one with --pool`;
@@ -102,7 +102,7 @@ async function chooseSharedWay(
   const node = isEntering
     ? (storingNode(volume) ?? deps.node)
     : await chooseHost(ctx, deps, volume, {
-        node: wish.node ?? deps.records.usedBy(volume) ?? deps.node,
+        node: requested.node ?? deps.records.usedBy(volume) ?? deps.node,
         pool,
       });
   rejectIfUnavailable(deps, name, node);
@@ -116,7 +116,7 @@ async function chooseSharedWay(
   return way;
 }
 
-function rejectHostOfSharedPool({ isSharedPool }: MoveKindDeps, { node, pool }: Wish): void {
+function rejectHostOfSharedPool({ isSharedPool }: MoveKindDeps, { node, pool }: RequestedPlace): void {
   if (node === undefined || pool === undefined || !isSharedPool(pool)) return;
   throw new AppError(
     'invalid_argument',
@@ -142,7 +142,7 @@ async function findRunning(
   ctx: Ctx,
   { operations, records }: MoveKindDeps,
   name: string,
-  wish: Wish,
+  requested: RequestedPlace,
 ): Promise<OperationRecord | undefined> {
   const running = (await operations.list(ctx)).find(
     ({ kind, subject, state, ending }) =>
@@ -151,7 +151,7 @@ async function findRunning(
   // An operation on a host that was removed never ends by itself.
   if (running === undefined || !records.isOfCluster(running.node)) return undefined;
   const { to } = moveShape.parse(running.parameters);
-  if (isAt(to, { node: wish.node ?? to.node, pool: wish.pool ?? to.pool })) return running;
+  if (isAt(to, { node: requested.node ?? to.node, pool: requested.pool ?? to.pool })) return running;
   const { id, kind, node } = running;
   throw reservedError(name, { operation: id, kind, node, hold: 'none' }, records.nodeName(node), 'conflict');
 }
@@ -187,7 +187,7 @@ async function chooseHost(
   ctx: Ctx,
   deps: MoveKindDeps,
   volume: VolumeRecord,
-  { node, pool }: Wish & Pick<Place, 'pool'>,
+  { node, pool }: RequestedPlace & Pick<Place, 'pool'>,
 ): Promise<string> {
   const { name, provision } = volume;
   const former = storingNode(volume);

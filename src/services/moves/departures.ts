@@ -32,7 +32,7 @@ export interface Departure {
   readonly to: Place;
   readonly progress: Progress;
   /** A pass gives up when the new host has been unavailable for so long, or when all its attempts have failed for so long. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 }
 
 /** Starting and stopping a target takes seconds. */
@@ -136,17 +136,17 @@ export class Departures {
   }
 
   /** The runner would retry for ever if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
-  #rejectIfStalled({ operation, volume, patienceMs }: Departure, cause: unknown): void {
+  #rejectIfStalled({ operation, volume, timeoutMs }: Departure, cause: unknown): void {
     if (!hasCode(cause, 'unavailable', 'deadline_exceeded')) return;
-    if (this.#stalls.noteFailure(operation) < patienceMs) return;
+    if (this.#stalls.noteFailure(operation) < timeoutMs) return;
     const text = `the move keeps failing, so volume ${volume.name} stays where it is: ${cause.message}`;
     throw new AppError('conflict', text, { cause });
   }
 
   /** The volume and its stopped containers do not wait for a new host that is lost. */
-  #rejectIfLost({ volume, to, patienceMs }: Departure, cause: unknown): void {
+  #rejectIfLost({ volume, to, timeoutMs }: Departure, cause: unknown): void {
     const { liveness, node, records } = this.#deps;
-    if (to.node === node || !isUnavailable(liveness, to.node, patienceMs)) return;
+    if (to.node === node || !isUnavailable(liveness, to.node, timeoutMs)) return;
     const text =
       `host ${records.nodeName(to.node)} is unavailable, so volume ${volume.name} stays where it is: repeat the command when ` +
       'that host is back';

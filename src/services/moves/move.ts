@@ -62,7 +62,7 @@ const checkpointShape = z.array(z.string()).default([]);
 const CLEAN_UP_MS = 60_000;
 
 /** A reboot of the new host must not undo hours of copying. No container has been stopped at that time. */
-const FIRST_PASS_PATIENCE_MS = 15 * 60_000;
+const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 
 /** Operation ID -> when this process has first failed to accept its data. */
 type Failures = Map<string, number>;
@@ -110,15 +110,15 @@ function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
   const progress = (doneBytes: number, totalBytes: number) => {
     move.reportProgress(doneBytes, totalBytes);
   };
-  return { operation: move.id, volume: volumeOf(move), from, to, progress, patienceMs: failoverAfterMs };
+  return { operation: move.id, volume: volumeOf(move), from, to, progress, timeoutMs: failoverAfterMs };
 }
 
 /** If no container may be stopped, none may start either. Then one pass is enough. */
 async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { departures, records } = deps;
   const { after, from, restart, to } = move.parameters;
-  const patienceMs = Math.max(FIRST_PASS_PATIENCE_MS, deps.failoverAfterMs);
-  const departure = { ...departureOf(deps, move), patienceMs };
+  const timeoutMs = Math.max(FIRST_PASS_TIMEOUT_MS, deps.failoverAfterMs);
+  const departure = { ...departureOf(deps, move), timeoutMs };
   const volume = await departures.read(ctx, departure);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>

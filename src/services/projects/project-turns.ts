@@ -11,7 +11,7 @@ import { PROJECT_ROLLBACK } from './rollback-kind.js';
 import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
 
 /** The plugin does not notice when the user ends the command, so a request must not act much later than it was made. */
-const PATIENCE_MS = 20_000;
+const WAIT_TIMEOUT_MS = 20_000;
 
 /** Serializes the changes of each project. */
 export class ProjectTurns {
@@ -53,12 +53,12 @@ export class ProjectTurns {
   }
 
   async #awaitEnd(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {
-    const patient = withDeadline(ctx, PATIENCE_MS);
+    const limited = withDeadline(ctx, WAIT_TIMEOUT_MS);
     this.#awaited.add(id);
     try {
-      await this.#deps.operations.awaitEnd(patient, id);
+      await this.#deps.operations.awaitEnd(limited, id);
     } catch (cause) {
-      if (!patient.signal.aborted) throw cause;
+      if (!limited.signal.aborted) throw cause;
       const text = `the ${kind} of ${subject} is still running: wait until "docker openebs operation ls" shows its end`;
       throw new AppError('conflict', text, { cause });
     } finally {

@@ -301,7 +301,7 @@ export class RollbackReplicas {
     await failPoint('before rollback record');
     await records.change(ctx, volume, (now) => ({
       ...withActiveReplica(withReplacedData(now, source.fileSystemBytes), { generation }),
-      filling: undefined,
+      populating: undefined,
     }));
     return isExchange || earlier?.exchangedWith !== undefined ? 'exchanged' : null;
   }

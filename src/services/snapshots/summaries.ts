@@ -61,9 +61,9 @@ export class Summaries {
   }
 
   async #correct(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
-    const doubtful = volumes.filter((one) => !this.#isTrue(one) && !this.#pending.has(one.id));
-    void this.#correctShared(ctx, doubtful.filter(isShared));
-    for (const volume of doubtful.filter((one) => !isShared(one)))
+    const stale = volumes.filter((one) => !this.#isTrue(one) && !this.#pending.has(one.id));
+    void this.#correctShared(ctx, stale.filter(isShared));
+    for (const volume of stale.filter((one) => !isShared(one)))
       await this.#update(ctx, volume, false).catch(() => undefined);
   }
 

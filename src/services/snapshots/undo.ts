@@ -1,4 +1,4 @@
-/** Puts the parts together that build on snapshots: rollbacks, clones, fillings and schedules. */
+/** Puts the parts together that build on snapshots: rollbacks, clones, the populator and schedules. */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Link } from '../../cluster/link/link.js';
@@ -8,8 +8,8 @@ import { StoppedContainers, type StoppedContainersDeps } from '../../operations/
 import { serveVolumeUsers, VolumeUsers, type VolumeUsersDeps } from '../../operations/volume-users.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import { type CloneDeps, cloneKind } from './clone.js';
-import type { Fillings } from './filling/fillings.js';
-import { type FillingDeps, HostFillings } from './filling/host-fillings.js';
+import type { Populator } from './populating/populator.js';
+import { type PopulatorDeps, HostPopulator } from './populating/host-populator.js';
 import { RollbackReplicas, type RollbackReplicasDeps } from './rollback-replicas.js';
 import { beginRollback, rollbackKind } from './rollback.js';
 import type { Rollbacks } from './rollbacks.js';
@@ -22,7 +22,7 @@ export interface UndoParts
     CloneDeps,
     RollbackReplicasDeps,
     VolumeUsersDeps,
-    Omit<FillingDeps, 'replicas' | 'work' | 'operations'>,
+    Omit<PopulatorDeps, 'replicas' | 'work' | 'operations'>,
     Pick<StoppedContainersDeps, 'engine' | 'retryMs'> {
   readonly link: Link;
   readonly work: VolumeWork;
@@ -34,7 +34,7 @@ export interface UndoParts
 export interface Undo {
   readonly rollbacks: Rollbacks;
   readonly schedules: SnapshotSchedules;
-  readonly fillings: Fillings;
+  readonly populator: Populator;
   readonly users: VolumeUsers;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
@@ -54,7 +54,7 @@ export function startUndo(life: Ctx, parts: UndoParts): Undo {
   return {
     rollbacks: { begin: (ctx, request) => beginRollback(ctx, rollingBack, request) },
     schedules,
-    fillings: new HostFillings(rollingBack),
+    populator: new HostPopulator(rollingBack),
     users: rollingBack.users,
     kinds: [rollbackKind(rollingBack), cloneKind(parts)],
   };

@@ -29,7 +29,7 @@ import { isArriving } from './moving.js';
 import { needsMark, type Removal, withMark } from './removal-mark.js';
 import {
   beingRemovedError,
-  fillingError,
+  incompleteVolumeError,
   reservedError,
   unfinishedMoveError,
   volumeInUseError,
@@ -273,15 +273,15 @@ export class VolumeRecords extends KnownVolumes {
    * Checks that an operation can have the volume. `own`: the ID of that operation, if it exists already.
    * @throws `conflict`
    */
-  rejectIfBusy({ name, status, reservation, filling }: VolumeRecord, own?: string): void {
+  rejectIfBusy({ name, status, reservation, populating }: VolumeRecord, own?: string): void {
     if (status === 'removing') throw beingRemovedError(name);
     if (status !== 'ready')
       throw new AppError('conflict', `volume ${name} is not created yet: try again in a moment`);
     if (reservation && reservation.operation !== own)
       throw this.#reservedError(name, reservation, 'conflict');
     // A volume that had data before must stay open for the rollback that brings it back.
-    if (filling && filling.operation !== own && filling.snapshot === undefined)
-      throw fillingError(name, filling, 'conflict');
+    if (populating && populating.operation !== own && populating.snapshot === undefined)
+      throw incompleteVolumeError(name, populating, 'conflict');
   }
 
   /**
@@ -350,8 +350,8 @@ export class VolumeRecords extends KnownVolumes {
       if (current) throw volumeInUseError(name, this.nodeName(current.node));
       if (volume.status === 'removing') throw beingRemovedError(name);
       this.rejectIfExclusive(volume);
-      if (volume.filling && volume.filling.node !== node)
-        throw fillingError(name, volume.filling, 'unavailable');
+      if (volume.populating && volume.populating.node !== node)
+        throw incompleteVolumeError(name, volume.populating, 'unavailable');
       const attachment =
         last?.epoch === volume.epoch ? attachmentWith(volume, node, last) : newAttachmentRecord(volume, node);
       return {

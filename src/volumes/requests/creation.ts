@@ -101,9 +101,9 @@ async function begin(
   return volume && { volume, host: controllerOf(volume) ?? deps.node, isNew: existing === null };
 }
 
-function rejectIfDifferent(existing: VolumeRecord, { name, spec, filling }: NewVolume): void {
-  if (filling !== undefined) {
-    if (existing.filling?.operation === filling.mark.operation) return;
+function rejectIfDifferent(existing: VolumeRecord, { name, spec, populating }: NewVolume): void {
+  if (populating !== undefined) {
+    if (existing.populating?.operation === populating.mark.operation) return;
     throw takenNameError(name);
   }
   const difference = differenceTo(existing, spec);
@@ -156,7 +156,7 @@ async function insertRecords(
   const chosen = scheduler.decidesAll ? await choose() : null;
   const insert = async () => {
     const node = chosen ?? (await choose());
-    const onHost = withFilling({ ...newVolumeRecord(request.name, request.spec, node), id }, request);
+    const onHost = withPopulatingMark({ ...newVolumeRecord(request.name, request.spec, node), id }, request);
     const volume =
       request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
     const target = await planTargetRecord(deps, volume);
@@ -173,8 +173,10 @@ async function insertRecords(
   });
 }
 
-function withFilling(volume: VolumeRecord, { filling }: NewVolume): VolumeRecord {
-  return filling === undefined ? volume : { ...(filling.adapt?.(volume) ?? volume), filling: filling.mark };
+function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): VolumeRecord {
+  return populating === undefined
+    ? volume
+    : { ...(populating.adapt?.(volume) ?? volume), populating: populating.mark };
 }
 
 /** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */

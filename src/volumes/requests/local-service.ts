@@ -20,7 +20,7 @@ import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import type { VolumeKey } from '../records/volume-records.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';
-import { mountFailure, beingRemovedError, fillingError } from '../volume-errors.js';
+import { mountFailure, beingRemovedError, incompleteVolumeError } from '../volume-errors.js';
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
@@ -163,8 +163,8 @@ export class LocalVolumeService implements VolumeService {
 
   #rejectIfUnusable(name: string): void {
     this.#deps.rejectIfFailedOver?.(name);
-    const filling = this.#deps.records.volume(name)?.filling;
-    if (filling !== undefined) throw fillingError(name, filling, 'unavailable');
+    const populating = this.#deps.records.volume(name)?.populating;
+    if (populating !== undefined) throw incompleteVolumeError(name, populating, 'unavailable');
   }
 
   /** The start of a container may fail with this error, and Docker does not retry it. */

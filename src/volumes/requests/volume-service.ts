@@ -73,7 +73,7 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   /** Why a clone has no data yet; missing: it has, or the volume is no clone. */
   readonly clone?: string;
   /** Why its files are incomplete, during a restore or an import; missing: they are complete. */
-  readonly filling?: string;
+  readonly populating?: string;
   /** Node that stores the data. */
   readonly node?: string;
   /** Name of that node. */

@@ -19,7 +19,7 @@ import { describeCloning } from './cloning.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { ListedVolume, VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
-import { describeFilling } from '../volume-errors.js';
+import { describePopulating } from '../volume-errors.js';
 import type { ServiceDeps } from '../service-deps.js';
 
 /** Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a driver does not list. */
@@ -69,7 +69,7 @@ export function viewVolume(
       ...inspectedOptions(options),
       ...growthOf(volume),
       ...cloningOf(volume),
-      ...fillingOf(volume),
+      ...populatingOf(volume),
       ...skipOf(volume),
       ...placeOf(volume, target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
@@ -128,8 +128,8 @@ function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {
   return clone === null ? {} : { clone };
 }
 
-function fillingOf({ name, filling }: VolumeRecord): Pick<VolumeStatus, 'filling'> {
-  return filling === undefined ? {} : { filling: describeFilling(name, filling) };
+function populatingOf({ name, populating }: VolumeRecord): Pick<VolumeStatus, 'populating'> {
+  return populating === undefined ? {} : { populating: describePopulating(name, populating) };
 }
 
 function skipOf({ snapshotSkip: skip }: VolumeRecord): Pick<VolumeStatus, 'skippedSnapshot'> {

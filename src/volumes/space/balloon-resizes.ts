@@ -8,7 +8,7 @@ import type { RemoteBalloonsDeps } from './remote-balloons.js';
 /** A resize is given up after this time. The balloon keeps what it has got. */
 export const RESIZE_MS = 5000;
 /** How long a caller waits for a resize. */
-const PATIENCE_MS = 250;
+const WAIT_MS = 250;
 
 /** The resizes on one disk. */
 export class BalloonResizes {
@@ -32,7 +32,7 @@ export class BalloonResizes {
     const ended = this.#run(ctx, volumeId, bytes).finally(() => this.#running.delete(volumeId));
     this.#running.set(volumeId, ended);
     const late = Promise.withResolvers<undefined>();
-    const timer = setTimeout(late.resolve, PATIENCE_MS, undefined);
+    const timer = setTimeout(late.resolve, WAIT_MS, undefined);
     await Promise.race([ended, late.promise]);
     clearTimeout(timer);
   }

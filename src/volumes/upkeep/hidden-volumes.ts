@@ -31,9 +31,9 @@ export class HiddenVolumes {
     const local = await engine.localVolumes(ctx);
     const host = records.nodeName(node);
     this.#problems = new Map(
-      records.volumes().flatMap(({ name, filling }): [string, string][] => {
+      records.volumes().flatMap(({ name, populating }): [string, string][] => {
         // During an import, the local volume is the original.
-        const directory = filling === undefined ? local.get(name)?.directory : undefined;
+        const directory = populating === undefined ? local.get(name)?.directory : undefined;
         return directory === undefined ? [] : [[name, describe(name, host, directory)]];
       }),
     );

@@ -122,7 +122,7 @@ async function removeDevice(
   if (isPresent && isUnusable) await detachByForce(ctx, deps, volumeId);
   // Containers have their own mounts, which keep the device. After a forced detach the unmount cannot hang.
   await fileSystems.unmount(ctx, paths.mountpoint(volumeId));
-  if (isPresent && !isUnusable) await access.detach(ctx, volumeId, { patienceMs: 0 });
+  if (isPresent && !isUnusable) await access.detach(ctx, volumeId, { timeoutMs: 0 });
   return true;
 }
 

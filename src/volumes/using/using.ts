@@ -162,8 +162,8 @@ export class Using {
     if (device.state === 'silent' && (await this.#wasRemoved(ctx, volumeId))) return true;
     const since = this.#unavailableSince.get(volumeId) ?? performance.now();
     this.#unavailableSince.set(volumeId, since);
-    const patienceMs = Math.max(drainTimeoutMs + EXIT_MS, ABANDONED_MS);
-    return performance.now() - since > patienceMs && engine.answers(ctx);
+    const graceMs = Math.max(drainTimeoutMs + EXIT_MS, ABANDONED_MS);
+    return performance.now() - since > graceMs && engine.answers(ctx);
   }
 
   /** A stopping engine does not remove containers. If the initiator's container is missing, a user or a detach removed it. */

@@ -77,7 +77,7 @@ test('a record in etcd makes no host write into a directory, or read one', async
   const extraction = (await recordsOf(web1, keys.operations))
     .map(({ key, value }) => records.operation.decode(key, JSON.stringify(value)))
     .find(({ kind }) => kind === 'extraction')!;
-  const wishes = {
+  const requests = {
     extraction: { ...(extraction.parameters as object), directory: '/etc/cron.d' },
     import: {
       sources: [{ name: 'loot', directory: '/etc/cron.d' }],
@@ -93,7 +93,7 @@ test('a record in etcd makes no host write into a directory, or read one', async
     // Lab hosts share /etc with the machine.
     await host.shellOk('mount -t tmpfs cron /etc/cron.d');
     const node = nodes.find(({ hostname }) => hostname === host.name)!.id;
-    for (const [kind, parameters] of Object.entries(wishes)) {
+    for (const [kind, parameters] of Object.entries(requests)) {
       const forged = newOperationRecord({ kind, subject: 'forged', volumes: [], node, parameters });
       const entry = { key: btoa(keys.operation(forged.id)), value: btoa(records.operation.encode(forged)) };
       await web1.shellOk(`curl -sS --fail -d @- http://${web2.address}:2379/v3/kv/put`, {

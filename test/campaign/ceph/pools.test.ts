@@ -51,16 +51,16 @@ function put(host: LabHost, file: string, text: string): string {
 
 const keyringOf = ({ user, secret }: CephLogin) => `[client.${user}]\n\tkey = ${secret}\n`;
 
-interface Wish {
+interface PoolRequest {
   readonly name?: string;
   readonly login?: CephLogin;
   readonly conf?: string;
   readonly words?: string;
 }
 
-function create(host: LabHost, wish: Wish = {}): Promise<Result> {
-  const { name = 'ceph', login = ceph.login, words = `--rbd-pool ${RBD_POOL}` } = wish;
-  const conf = put(host, 'ceph.conf', wish.conf ?? `[global]\nmon host = ${ceph.address}\n`);
+function create(host: LabHost, request: PoolRequest = {}): Promise<Result> {
+  const { name = 'ceph', login = ceph.login, words = `--rbd-pool ${RBD_POOL}` } = request;
+  const conf = put(host, 'ceph.conf', request.conf ?? `[global]\nmon host = ${ceph.address}\n`);
   const keyring = put(host, 'keyring', keyringOf(login));
   return openebs(host, `pool create ${name} --ceph-conf ${conf} --keyring ${keyring} ${words}`);
 }

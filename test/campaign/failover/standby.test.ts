@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage, FailoverView } from '../../../src/admin/messages.js';
-import type { StandbyParcel } from '../../../src/services/failover/parcels.js';
+import type { StandbyBundle } from '../../../src/services/failover/bundles.js';
 import { readTar } from '../../../src/lib/tar.js';
 import type { FailoverRecord } from '../../../src/cluster/state/failover-record.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
@@ -18,7 +18,7 @@ import { askAdmin, createVolume, inside, recordsOf, untilUsable } from '../../su
 
 /** Each lab host has its own /var/lib. */
 const DIRECTORY = '/var/lib/sites/site';
-const PARCELS = '/var/lib/openebs/standby';
+const BUNDLES = '/var/lib/openebs/standby';
 const PASSWORD = 'correct-horse-battery';
 const COMPOSE = '5.5.1';
 const LABEL = '-l openebs.failover=true';
@@ -69,7 +69,7 @@ const build = (image: string, version: string, label = 'built=here') =>
   );
 const run = (host: LabHost, name: string, options: string, image = 'lab') =>
   host.shellOk(`docker run -d --name ${name} ${options} ${image}`);
-const parcelsOn = (host: LabHost) => host.shellOk(`ls ${PARCELS}/*@* 2>/dev/null || true`);
+const bundlesOn = (host: LabHost) => host.shellOk(`ls ${BUNDLES}/*@* 2>/dev/null || true`);
 const keptImagesOn = (host: LabHost) => host.ok('images', '-q', '--no-trunc', 'openebs-standby');
 
 async function viewsOf(name: string): Promise<FailoverView[]> {
@@ -93,7 +93,7 @@ const untilNone = (name: string, ...problems: RegExp[]) =>
     problems: problems.map((problem): unknown => expect.stringMatching(problem)),
   });
 
-/** Runs a script, and waits until the standby has a new parcel. */
+/** Runs a script, and waits until the standby has a new bundle. */
 async function changeSite(host: LabHost, script: string): Promise<void> {
   await inProject(host, script);
   const content = `${await inProject(host, 'cat conf/app')}\n`;
@@ -103,9 +103,9 @@ async function changeSite(host: LabHost, script: string): Promise<void> {
       .value as FailoverRecord;
     const read = await hosts
       .find(({ name }) => name === standby)
-      ?.shell(`cat ${PARCELS}/site@${String(version)}*`);
+      ?.shell(`cat ${BUNDLES}/site@${String(version)}*`);
     expect(read?.code).toBe(0);
-    const { files } = JSON.parse(read!.stdout) as StandbyParcel;
+    const { files } = JSON.parse(read!.stdout) as StandbyBundle;
     expect(files.flatMap(({ base64 }) => readTar(Buffer.from(base64, 'base64')))).toContainEqual(
       expect.objectContaining({ content }),
     );
@@ -163,7 +163,7 @@ END
   });
 
   test('trap 12: only the standby gets the secrets, in a file that only root can read', async () => {
-    expect(await two.shellOk(`stat -c '%a %U' ${PARCELS} $(grep -l ${PASSWORD} ${PARCELS}/site@*)`)).toMatch(
+    expect(await two.shellOk(`stat -c '%a %U' ${BUNDLES} $(grep -l ${PASSWORD} ${BUNDLES}/site@*)`)).toMatch(
       /^700 root(\n600 root)+$/,
     );
     const search = `grep -rlF ${PASSWORD} /var/lib/openebs --exclude=disk.img || true`;
@@ -229,7 +229,7 @@ END
       'container.writable',
     );
     expect(one.log()).toContain('container writable cannot fail over');
-    for (const host of [two, three]) expect(await parcelsOn(host)).not.toContain('container.');
+    for (const host of [two, three]) expect(await bundlesOn(host)).not.toContain('container.');
     await openebsOk(one, 'volume move --restart near three');
     await untilStandby('near', 'two');
     await remove(one, 'inherited', 'lender', ...Object.keys(cases));
@@ -258,8 +258,8 @@ END
     await untilStandby('published', 'three');
     await run(three, 'taker', '-p 9090:80');
     await untilStandby('published', 'two');
-    await until('the old standby has deleted the parcel', async () => {
-      expect(await parcelsOn(three)).toBe('');
+    await until('the old standby has deleted the bundle', async () => {
+      expect(await bundlesOn(three)).toBe('');
     });
     await run(two, 'taker', '-p 9090:80');
     await one.ok('restart', '-t', '0', 'published');
@@ -309,12 +309,12 @@ END
     await one.ok('rm', 'twin');
     await remove(two, 'twin');
     await until('the standby has kept nothing', async () => {
-      expect([await parcelsOn(three), await keptImagesOn(three)]).toEqual(['', '']);
+      expect([await bundlesOn(three), await keptImagesOn(three)]).toEqual(['', '']);
     });
   });
 
-  test('a plugin that is killed after it has sent a parcel finishes the work', async () => {
-    await killAt(one, 'after standby has received a parcel', () =>
+  test('a plugin that is killed after it has sent a bundle finishes the work', async () => {
+    await killAt(one, 'after standby has received a bundle', () =>
       run(one, 'solo', `${LABEL} --restart always -p 7070:80 -e WORD=word`),
     );
     await untilUsable(one);
@@ -413,7 +413,7 @@ END
     await inProject(one, 'docker compose down');
     await until('nothing is left', async () => {
       expect(await recordsOf(three, '/openebs/failovers/')).toEqual([]);
-      for (const host of hosts) expect([await parcelsOn(host), await keptImagesOn(host)]).toEqual(['', '']);
+      for (const host of hosts) expect([await bundlesOn(host), await keptImagesOn(host)]).toEqual(['', '']);
     });
   });
 });

@@ -25,9 +25,9 @@ afterEach(async () => {
     docker ps -aq --filter ancestor=lab | xargs -r docker rm -fv
     docker volume ls -q | xargs -r docker volume rm
     docker network prune -f; rm -f ${cliFolder}/docker-compose`);
-  expect(await host.shellOk('find /var/lib/openebs/fillings /var/lib/openebs/imports -type f || true')).toBe(
-    '',
-  );
+  expect(
+    await host.shellOk('find /var/lib/openebs/populating /var/lib/openebs/imports -type f || true'),
+  ).toBe('');
 });
 
 const typed = (text: string) => blockOf('import', text).replace('sudo docker openebs ', '').trim();

@@ -55,10 +55,10 @@ describe('a keyed mutex', () => {
     const mutex = new KeyedMutex();
     const first = held();
     const holding = mutex.run('db', never, first.operation);
-    const patience = new AbortController();
+    const caller = new AbortController();
     let ran = false;
-    const waiting = mutex.run('db', patience.signal, () => Promise.resolve((ran = true)));
-    patience.abort(new Error('gone'));
+    const waiting = mutex.run('db', caller.signal, () => Promise.resolve((ran = true)));
+    caller.abort(new Error('gone'));
     await expect(waiting).rejects.toThrow('gone');
     first.release();
     await holding;
@@ -79,9 +79,9 @@ describe('a keyed mutex', () => {
     const first = held();
     const holding = mutex.run('db', never, first.operation);
     await first.begun;
-    const patience = new AbortController();
-    const waiting = mutex.run('db', patience.signal, () => Promise.resolve());
-    patience.abort(new Error('gone'));
+    const caller = new AbortController();
+    const waiting = mutex.run('db', caller.signal, () => Promise.resolve());
+    caller.abort(new Error('gone'));
     await expect(waiting).rejects.toThrow('gone');
     await turns();
 
@@ -96,17 +96,17 @@ describe('a keyed mutex', () => {
   });
 
   it('never runs two operations of one key at once, even if waiting calls are canceled', async () => {
-    const step = fc.record({ patience: fc.option(fc.nat(12)), work: fc.nat(6), pause: fc.nat(4) });
+    const step = fc.record({ timeout: fc.option(fc.nat(12)), work: fc.nat(6), pause: fc.nat(4) });
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 20 }), async (steps) => {
         const mutex = new KeyedMutex();
         let running = 0;
         let most = 0;
         const calls: Promise<void>[] = [];
-        for (const { patience, work, pause } of steps) {
+        for (const { timeout, work, pause } of steps) {
           const giveUp = new AbortController();
-          if (patience !== null) {
-            void turns(patience).then(() => {
+          if (timeout !== null) {
+            void turns(timeout).then(() => {
               giveUp.abort(new Error('gone'));
             });
           }

@@ -13,13 +13,13 @@ test('runs a limited number at once, in order, and skips a caller that has given
       started.push(name);
       return new Promise<void>((resolve) => ends.set(name, resolve));
     });
-  const impatient = new AbortController();
+  const caller = new AbortController();
   void run('a');
   void run('b');
-  const given = run('c', impatient.signal);
+  const given = run('c', caller.signal);
   void run('d');
   void run('e');
-  impatient.abort();
+  caller.abort();
   await expect(given).rejects.toThrow();
   expect(started).toEqual(['a', 'b']);
   ends.get('b')!();

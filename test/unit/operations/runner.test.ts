@@ -44,7 +44,7 @@ const polish: OperationKind<string> = {
   undo: run('undo'),
 };
 
-const patient: OperationKind<string> = { ...polish, name: 'patient', waitsItsTurn: true };
+const queued: OperationKind<string> = { ...polish, name: 'queued', waitsItsTurn: true };
 
 /** Only the host that runs it may ask for it. */
 const local: OperationKind<string> = {
@@ -76,7 +76,7 @@ beforeEach(async () => {
     const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
     host.kinds = (deps) => {
       recordsOf.set(node, deps.records);
-      return [polish, patient, local, relayOn(node)];
+      return [polish, queued, local, relayOn(node)];
     };
     return host;
   };
@@ -361,7 +361,7 @@ it('an operation that waits for one volume leaves its other volumes free', async
   await begin();
   await paused.reached;
   const request = { subject: 'both', volumes: ['cache', 'db'], node: 'one', parameters: 'shiny' };
-  const { id } = await two.operations.begin(ctx, patient, request);
+  const { id } = await two.operations.begin(ctx, queued, request);
   await until(id, { error: expect.stringContaining('db') as string });
   expect((await recordsOf.get('one')!.fetch(ctx, 'cache'))?.reservation).toBeUndefined();
   paused.goOn();

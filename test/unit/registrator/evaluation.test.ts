@@ -18,8 +18,8 @@ beforeEach(() => {
   wanted = new Map();
   const logged = createLogLines();
   lines = logged.lines;
-  const want = (key: string, wish: WantedValue | null) => {
-    if (wish) wanted.set(key, wish);
+  const want = (key: string, value: WantedValue | null) => {
+    if (value) wanted.set(key, value);
     else wanted.delete(key);
   };
   evaluation = new Evaluation({ registry: new Registry({ want }, logged.log), node, log: logged.log });
@@ -62,8 +62,8 @@ async function two(): Promise<void> {
 
 describe('policies', () => {
   it('cannot exceed the size limit for all registrations together', async () => {
-    const want = (key: string, wish: WantedValue | null) => {
-      if (wish) wanted.set(key, wish);
+    const want = (key: string, value: WantedValue | null) => {
+      if (value) wanted.set(key, value);
       else wanted.delete(key);
     };
     const { log } = createLogLines();
@@ -255,7 +255,7 @@ describe('policies', () => {
 
   it('that fail late for another reason do not count as slow', async () => {
     evaluation.add(
-      policy('patient', async () => {
+      policy('unhurried', async () => {
         await new Promise((resolve) => setTimeout(resolve, 110));
         throw new AppError('invalid_argument', 'so be it');
       }),

@@ -9,7 +9,7 @@ import { type Node, VolumeCluster } from '../../fakes/volume-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 
 const GIB = 2 ** 30;
-const PATIENTLY = { timeout: 20_000, interval: 10 };
+const POLLING = { timeout: 20_000, interval: 10 };
 
 const fullVolume: Use = {
   volume: 'db',
@@ -55,7 +55,7 @@ const sizes = () =>
   [...pool.world.backing.values(), ...pool.world.fileSystemBytes.values()].map((bytes) => bytes / GIB);
 
 async function restore(node: Node): Promise<void> {
-  await expect.poll(() => cluster.plugin(node).trashService.list(), PATIENTLY).toHaveLength(1);
+  await expect.poll(() => cluster.plugin(node).trashService.list(), POLLING).toHaveLength(1);
   await cluster.on(node, ({ trashService }) => trashService.restore(ctx, 'db'));
 }
 
@@ -76,7 +76,7 @@ it('is created, used in turn, taken over, grown and removed, also without the ho
     beginResize(ctx, { ...plugin.deps, ...plugin }, 'db', '2G'),
   );
   await expect
-    .poll(() => cluster.plugin('two').operations.get(ctx, id), PATIENTLY)
+    .poll(() => cluster.plugin('two').operations.get(ctx, id), POLLING)
     .toMatchObject({ state: 'succeeded' });
   expect(sizes()).toEqual([2, 2]);
 
@@ -188,13 +188,13 @@ it('stays in the trash for the TRASH_KEEP of the host that has removed it, and a
   const { id } = (await cluster.read())!;
   await remove('two');
   cluster.lose('two');
-  await expect.poll(() => cluster.plugin('three').trashService.list(), PATIENTLY).toHaveLength(1);
+  await expect.poll(() => cluster.plugin('three').trashService.list(), POLLING).toHaveLength(1);
   await cluster.on('three', ({ trash }) => trash.tidy(ctx));
   await restore('one');
   await mount('three');
   await unmount('three');
   await remove('one');
-  await expect.poll(() => cluster.plugin('three').trashService.list(), PATIENTLY).toHaveLength(1);
+  await expect.poll(() => cluster.plugin('three').trashService.list(), POLLING).toHaveLength(1);
   await cluster.on('three', ({ trashService }) => trashService.remove(ctx, id, { now: true }));
   expect([pool.world.backing.size, pool.world.trash.size, await cluster.keys()]).toEqual([0, 0, []]);
 });

@@ -16,7 +16,7 @@ interface Loss {
 const LOSSES: readonly Loss[] = [
   { fallback: 'none', tone: 'bad', text: () => 'All of these, which have no backup' },
   {
-    fallback: 'doubtful',
+    fallback: 'unreliable',
     tone: 'bad',
     text: () =>
       'Perhaps all of these: their backup has failed its verification, or its repository is unknown',

@@ -18,7 +18,7 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
         There is no such volume. It may be in the <a href="#/volumes">trash</a>.
       </p>
     );
-  const { backupProblems = [], clone, error, filling, resize, skippedSnapshot } = volume.status;
+  const { backupProblems = [], clone, error, populating, resize, skippedSnapshot } = volume.status;
   const own = (overview.operations ?? []).filter(({ subject }) => subject === name);
   const operations = own.filter((one) => one.state === 'running' || one === own.at(-1));
   return (
@@ -32,7 +32,7 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
       {[error, skippedSnapshot, ...backupProblems.map(({ text }) => text)].map((text) => (
         <Problem text={text} />
       ))}
-      {[clone, filling, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
+      {[clone, populating, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
       <Facts {...volume} />
       {operations.length > 0 && (
         <Section title="Last operation">

@@ -11,12 +11,12 @@ interface CalledEtcd {
 /**
  * What a failed call means for the next step:
  * - `refused`: etcd did not carry it out, so it can be sent again.
- * - `doubt`: etcd may have carried it out.
+ * - `unknown`: etcd may have carried it out.
  * - `no_space`: etcd has used up its quota. It may still have carried out the call.
  * - `token`: the login token has expired.
  * - `final`: the same call would fail again.
  */
-export type CallOutcome = 'refused' | 'doubt' | 'no_space' | 'token' | 'final';
+export type CallOutcome = 'refused' | 'unknown' | 'no_space' | 'token' | 'final';
 
 /** A failed call to etcd: what it means for a retry, and the error for the caller. */
 export interface Failure {
@@ -105,11 +105,11 @@ const rules: readonly Rule[] = [
   },
   {
     match: /DEADLINE_EXCEEDED|Deadline exceeded/i,
-    outcome: 'doubt',
+    outcome: 'unknown',
     code: 'deadline_exceeded',
     say: 'did not answer in time: check that it runs and is not overloaded',
   },
-  { match: /(?:)/, outcome: 'doubt', say: 'failed (CAUSE): check its log and the network to it' },
+  { match: /(?:)/, outcome: 'unknown', say: 'failed (CAUSE): check its log and the network to it' },
 ];
 
 /** Translates any error of etcd3 or gRPC. An AppError is final. */

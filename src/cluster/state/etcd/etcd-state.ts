@@ -143,8 +143,8 @@ export async function transact(
   const doing = describe(transaction);
   let last: AppError | undefined;
   /** An earlier copy may still be carried out. */
-  const doubt = { exists: false };
-  const failure = (error: AppError) => (doubt.exists ? unknownOutcome(error) : error);
+  const earlierAttempt = { mayBeSaved: false };
+  const failure = (error: AppError) => (earlierAttempt.mayBeSaved ? unknownOutcome(error) : error);
   /** For an unclear answer. Returns undefined if the transaction can be sent again. */
   const clarify = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
     // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its own.
@@ -155,21 +155,21 @@ export async function transact(
     // there is one.
     if (isFull) throw failure(error);
     if (!mayBeSentTwice(transaction))
-      throw withDoubt(error, 'etcd has not saved this write yet, but can still save it');
-    doubt.exists = true;
+      throw withUnknownOutcome(error, 'etcd has not saved this write yet, but can still save it');
+    earlierAttempt.mayBeSaved = true;
     return undefined;
   };
   while (!budget.spent()) {
     const tried = await send(client, budget, transaction).catch((reason: unknown) => client.failed(reason));
     if ('ok' in tried) {
-      if (tried.ok || !doubt.exists) return tried;
+      if (tried.ok || !earlierAttempt.mayBeSaved) return tried;
       // If it was carried out meanwhile, the comparisons of this copy fail.
       return (await lookUp(client, budget, transaction)) ?? tried;
     }
     const { outcome: verdict, error } = tried;
     if (verdict === 'final') throw failure(error);
     last = moreTelling(last, new AppError(error.code, `${doing}: ${error.message}`, { cause: error }));
-    if (verdict === 'doubt' || verdict === 'no_space') {
+    if (verdict === 'unknown' || verdict === 'no_space') {
       const result = await clarify(verdict === 'no_space', last);
       if (result) return result;
     }
@@ -204,11 +204,11 @@ async function lookUp(
 }
 
 function unknownOutcome(error: AppError): AppError {
-  return withDoubt(error, 'it is unknown whether etcd has saved this write');
+  return withUnknownOutcome(error, 'it is unknown whether etcd has saved this write');
 }
 
-/** Adds the doubt to the message, and replaces error codes which say that nothing was written. */
-function withDoubt(error: AppError, what: string): AppError {
+/** Says in the message that the outcome is unknown, and replaces error codes which say that nothing was written. */
+function withUnknownOutcome(error: AppError, what: string): AppError {
   const { code: original } = error;
   const code = original === 'deadline_exceeded' || original === 'canceled' ? original : 'unavailable';
   return new AppError(code, `${error.message} (${what})`, { cause: error });

@@ -17,12 +17,12 @@ import { type Pools, writeToPool } from './pool-probe.js';
 import { checkPool } from './pools.js';
 import { createReplicaDirectory } from './replica-directory.js';
 import { findData } from './snapshot-files.js';
-import type { Workshop } from './workshop.js';
+import type { StagingArea } from './staging.js';
 
 /** What a clone is made with. */
 export interface CloneParts {
   readonly paths: Pools;
-  readonly workshop: Workshop;
+  readonly staging: StagingArea;
 }
 
 /** Creates the data of a replica from a snapshot (`Snapshots.clone`). No other call may create that replica meanwhile. */
@@ -39,14 +39,14 @@ export async function clone(ctx: Ctx, parts: CloneParts, replica: Replica, from:
 }
 
 async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
-  const { paths, workshop } = parts;
+  const { paths, staging } = parts;
   const { pool, sizeBytes: leastBytes } = replica;
   const { prepare, progress } = from;
   const source = await findSource(paths, replica, from);
   await checkPool(paths, pool);
   await rejectNewVolumeInMemory(paths, pool);
-  await using workplace = await workshop.open(replica);
-  const { directory } = workplace;
+  await using stagingDirectory = await staging.open(replica);
+  const { directory } = stagingDirectory;
   const mode = replica.isThick ? 'thick' : 'share';
   const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
   await copy.synced(ctx);

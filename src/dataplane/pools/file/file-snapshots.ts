@@ -43,7 +43,7 @@ import {
   withdraw,
 } from './snapshot-files.js';
 import { verify } from './verification.js';
-import { Shelf, type Unfinished } from './workshop.js';
+import { StagedItems, type Staged } from './staging.js';
 
 /** The requests to the mounter that snapshots need. */
 export type SnapshotMounter = Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile' | 'measureFile'>;
@@ -52,7 +52,7 @@ interface Parts extends RollbackParts {
   readonly mounter: SnapshotMounter;
 }
 
-interface Capture extends Unfinished {
+interface Capture extends Staged {
   readonly copy: Copy;
 }
 
@@ -70,7 +70,7 @@ export class FileSnapshots implements Snapshots {
   readonly #parts: Parts;
   readonly #claims: Pick<Claims, 'count'>;
   /** By the directory that the snapshot will have. */
-  readonly #captures = new Shelf<Capture>();
+  readonly #captures = new StagedItems<Capture>();
   /** One change of the snapshots of a volume at a time. */
   readonly #turns = new KeyedMutex();
   /** By the directory of a snapshot. An exchange waits for clones: they would copy what containers write afterwards. */
@@ -82,7 +82,7 @@ export class FileSnapshots implements Snapshots {
 
   constructor(parts: Omit<Parts, 'prepared'>, claims: Pick<Claims, 'count'>) {
     this.#claims = claims;
-    this.#parts = { ...parts, prepared: new Shelf() };
+    this.#parts = { ...parts, prepared: new StagedItems() };
   }
 
   async sharesBlocks(pool: string): Promise<boolean> {
@@ -115,7 +115,7 @@ export class FileSnapshots implements Snapshots {
   }
 
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
-    const { paths, workshop } = this.#parts;
+    const { paths, staging } = this.#parts;
     const key = directoryOf(paths, replica, name);
     await this.discard(replica, name);
     await verify(paths, replica);
@@ -123,7 +123,7 @@ export class FileSnapshots implements Snapshots {
     const fill = async (directory: string) => ({
       copy: await this.#copyLiveData(ctx, replica, directory, progress),
     });
-    this.#captures.put(key, await workshop.build(replica, fill));
+    this.#captures.put(key, await staging.build(replica, fill));
     await failPoint('after snapshot capture');
   }
 
@@ -147,16 +147,16 @@ export class FileSnapshots implements Snapshots {
     const { paths } = this.#parts;
     return this.#turns.run(replica.volumeId, ctx.signal, async () => {
       const capture = this.#captures.take(directoryOf(paths, replica, label.name));
-      await using workplace = capture?.workplace;
+      await using stagingDirectory = capture?.stagingDirectory;
       await verify(paths, replica);
       const earlier = await findOwnEntry(paths, replica, label);
       if (earlier !== null) {
         await syncSnapshots(paths, replica);
         return earlier.snapshot;
       }
-      if (capture === undefined || workplace === undefined) throw missingCapture(label.name);
+      if (capture === undefined || stagingDirectory === undefined) throw missingCapture(label.name);
       await capture.copy.synced(ctx);
-      const draft = { directory: workplace.directory, label, isCopy: !capture.copy.isShared };
+      const draft = { directory: stagingDirectory.directory, label, isCopy: !capture.copy.isShared };
       if (replica.isThick && !draft.isCopy) return await this.#publishCopy(ctx, replica, draft);
       return await publish(paths, replica, draft);
     });
@@ -164,9 +164,9 @@ export class FileSnapshots implements Snapshots {
 
   /** The writers of a thick replica have waited only for the reflink. Its snapshot is a copy of that. */
   async #publishCopy(ctx: Ctx, replica: Replica, shared: Draft): Promise<Snapshot> {
-    const { paths, workshop } = this.#parts;
-    await using workplace = await workshop.open(replica);
-    const { directory } = workplace;
+    const { paths, staging } = this.#parts;
+    await using stagingDirectory = await staging.open(replica);
+    const { directory } = stagingDirectory;
     const source = path.join(shared.directory, BACKING_FILE);
     const copy = await copyFile(ctx, paths, { pool: replica.pool, source, directory, mode: 'copy' });
     await copy.synced(ctx);
@@ -182,17 +182,17 @@ export class FileSnapshots implements Snapshots {
     const { paths } = this.#parts;
     const capture = this.#captures.take(directoryOf(paths, replica, name));
     if (capture === undefined) throw missingCapture(name);
-    const { copy, workplace } = capture;
-    const dispose = async () => workplace[Symbol.asyncDispose]();
+    const { copy, stagingDirectory } = capture;
+    const dispose = async () => stagingDirectory[Symbol.asyncDispose]();
     try {
       // Only the sync tells whether the disk has taken all of the copy.
       await copy.synced(ctx);
-      await prepare?.(path.join(workplace.directory, BACKING_FILE));
+      await prepare?.(path.join(stagingDirectory.directory, BACKING_FILE));
     } catch (reason) {
       await dispose();
       throw reason;
     }
-    const file = path.join(paths.pool(replica.pool), path.basename(workplace.directory), BACKING_FILE);
+    const file = path.join(paths.pool(replica.pool), path.basename(stagingDirectory.directory), BACKING_FILE);
     return { file, [Symbol.asyncDispose]: dispose };
   }
 
@@ -206,10 +206,10 @@ export class FileSnapshots implements Snapshots {
   }
 
   async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {
-    const { paths, workshop } = this.#parts;
+    const { paths, staging } = this.#parts;
     await requireDisk(paths, replica.pool);
     const remains = await this.#turns.run(replica.volumeId, ctx.signal, () => withdraw(paths, replica, name));
-    await workshop.erase(replica.pool, remains);
+    await staging.erase(replica.pool, remains);
   }
 
   exchangeClaim(ctx: Ctx, replica: Replica, name: string): Promise<number | null> {
@@ -253,15 +253,15 @@ export class FileSnapshots implements Snapshots {
 
   /** Frees the space that a crash has left taken, for a replica and in its pool. Reads the pool only once. Never rejects. */
   async tidy(ctx: Ctx, replica: ReplicaKey): Promise<void> {
-    const { paths, workshop } = this.#parts;
+    const { paths, staging } = this.#parts;
     const { pool, volumeId } = replica;
-    if (this.#tidied.has(volumeId)) return workshop.sweep(pool);
+    if (this.#tidied.has(volumeId)) return staging.sweep(pool);
     this.#tidied.add(volumeId);
     const tidy = async () => {
       // What is below the mountpoint of a missing disk says nothing about the pool.
       await requireDisk(paths, pool);
       await this.#turns.run(volumeId, ctx.signal, () => dropPendingRollbacks(paths, replica));
-      await workshop.sweep(pool);
+      await staging.sweep(pool);
     };
     await tidy().catch((err: unknown) => {
       this.#tidied.delete(volumeId);

@@ -47,7 +47,7 @@ import {
 } from './trash.js';
 import { readHead, readUsage, usedBytes } from './usage.js';
 import { checkBacking, requirePoolOf, verify } from './verification.js';
-import { Workshop } from './workshop.js';
+import { StagingArea } from './staging.js';
 
 /** What the file store needs from the host. */
 export interface FileStoreOptions {
@@ -61,13 +61,13 @@ export interface FileStoreOptions {
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   const claims = new FileClaims(options);
-  const workshop = new Workshop(paths);
-  const snapshots = new FileSnapshots({ ...options, workshop }, claims);
+  const staging = new StagingArea(paths);
+  const snapshots = new FileSnapshots({ ...options, staging }, claims);
   return {
     claims,
     snapshots,
-    moveMarks: createMoveMarks(paths, claims, workshop),
-    transfers: new FileTransfers({ ...options, workshop, claims }),
+    moveMarks: createMoveMarks(paths, claims, staging),
+    transfers: new FileTransfers({ ...options, staging, claims }),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));

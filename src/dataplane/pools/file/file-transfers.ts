@@ -39,13 +39,13 @@ import { findData, readSnapshots } from './snapshot-files.js';
 import { receiveFile, sendFile } from './transfer-jobs.js';
 import { findInTrash } from './trash.js';
 import { verify } from './verification.js';
-import type { Workshop } from './workshop.js';
+import type { StagingArea } from './staging.js';
 
 /** What transfers work with. */
 export interface TransferParts {
   readonly paths: Pools;
   readonly mounter: SnapshotMounter;
-  readonly workshop: Workshop;
+  readonly staging: StagingArea;
   readonly claims: Pick<FileClaims, 'count'>;
 }
 
@@ -118,7 +118,7 @@ export class FileTransfers implements Transfers {
 
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void> {
     return this.#inTurn(destination, ctx.signal, async () => {
-      await new IncomingFiles(this.#parts.paths, destination).adopt(this.#parts.workshop);
+      await new IncomingFiles(this.#parts.paths, destination).adopt(this.#parts.staging);
       await this.#parts.claims.count(destination);
     });
   }
@@ -172,14 +172,14 @@ class Reception {
   }
 
   async run(): Promise<Received> {
-    const { paths, workshop } = this.#parts;
+    const { paths, staging } = this.#parts;
     const { pool, isThick } = this.#destination;
     const { offer, isLast } = this.#pass;
     const { sizeBytes, dataBytes } = offer;
     if ((await this.#files.hasReplica()) || (await findInTrash(paths, this.#destination)) !== null)
       throw occupiedPool(pool);
     // A pool without volumes has no other occasion for that.
-    await workshop.sweep(pool);
+    await staging.sweep(pool);
     await this.#files.beginPass(this.#ctx);
     await this.#dropOtherSnapshots();
     for (const snapshot of offer.snapshots) await this.#receiveSnapshot(snapshot);
@@ -237,12 +237,12 @@ class Reception {
 
   /** Gives a directory that has no file yet a copy of the previous snapshot. */
   async #startFromPrevious(destination: string): Promise<void> {
-    const { paths, workshop } = this.#parts;
+    const { paths, staging } = this.#parts;
     const { pool, isThick } = this.#destination;
     const previous = this.#previous;
     if (previous === undefined || (await statIn(pool, destination)) !== null) return;
-    await using workplace = await workshop.open(this.#destination);
-    const { directory } = workplace;
+    await using stagingDirectory = await staging.open(this.#destination);
+    const { directory } = stagingDirectory;
     const source = path.join(previous, BACKING_FILE);
     const copy = await copyFile(this.#ctx, paths, {
       pool,

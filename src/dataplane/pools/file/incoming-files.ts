@@ -28,7 +28,7 @@ import {
   readDescription,
 } from './snapshot-descriptions.js';
 import { eraseSnapshots, moveAside } from './snapshot-files.js';
-import type { Workshop } from './workshop.js';
+import type { StagingArea } from './staging.js';
 
 /** Lies beside the file that was received last, and saves the next pass from reading that file (plugin/roles/transfer.h). */
 export const DIGESTS_FILE = 'digests';
@@ -108,19 +108,19 @@ export class IncomingFiles {
   }
 
   /** Gives the replica its data and its snapshots (`Transfers.adopt`), or completes an interrupted attempt. */
-  async adopt(workshop: Workshop): Promise<void> {
-    if (await this.#has(this.#generation)) await this.#adoptData(workshop);
+  async adopt(staging: StagingArea): Promise<void> {
+    if (await this.#has(this.#generation)) await this.#adoptData(staging);
     else if ((await this.#has(this.data)) || !(await this.hasReplica()))
       throw incompleteTransfer(this.#replica.pool);
     await this.#write(() => syncPath(path.dirname(this.#root)));
     await this.discard();
   }
 
-  async #adoptData(workshop: Workshop): Promise<void> {
+  async #adoptData(staging: StagingArea): Promise<void> {
     const [paths, replica] = [this.#paths, this.#replica];
     if (await this.hasReplica()) throw occupiedPool(replica.pool);
     // They belong to data that somebody has deleted by hand.
-    await eraseSnapshots(paths, replica, workshop);
+    await eraseSnapshots(paths, replica, staging);
     const snapshots = (await this.snapshotNames()).map((name) => this.directoryOf(name));
     await this.#write(async () => {
       for (const directory of [this.data, ...snapshots]) {

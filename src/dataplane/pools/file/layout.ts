@@ -77,7 +77,7 @@ export function volumeOfIncoming(name: string): string | null {
   return INCOMING_NAME.exec(name)?.[1] ?? null;
 }
 
-/** Returns a new name for a directory whose data is not complete yet, or is being deleted (workshop.ts). */
+/** Returns a new name for a directory whose data is not complete yet, or is being deleted (staging.ts). */
 export function newUnfinishedDirectory(
   paths: Pick<HostPaths, 'pool'>,
   { pool, volumeId }: ReplicaKey,

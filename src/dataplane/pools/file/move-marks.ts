@@ -19,7 +19,7 @@ import { requireDisk } from './pool-identity.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, poolError, readFromPool } from './pools.js';
 import { eraseSnapshots } from './snapshot-files.js';
-import type { Workshop } from './workshop.js';
+import type { StagingArea } from './staging.js';
 
 const ARRIVAL_FILE = 'arrival.json';
 const MAX_ARRIVAL_BYTES = 1024;
@@ -30,7 +30,7 @@ const arrivalShape = z.object({ node: z.string(), generation: z.int().positive()
 export function createMoveMarks(
   paths: Pools,
   claims: Pick<FileClaims, 'drop' | 'forget' | 'recount'>,
-  workshop: Workshop,
+  staging: StagingArea,
 ): MoveMarks {
   return {
     async mark(replica, successor) {
@@ -54,7 +54,7 @@ export function createMoveMarks(
       await claims.recount(replica.pool);
     },
     async delete(replica) {
-      await deleteMoved(paths, replica, workshop);
+      await deleteMoved(paths, replica, staging);
       await claims.drop(replica);
     },
     noteArrival: (replica, { node, generation }) =>
@@ -76,7 +76,7 @@ export async function rejectMoved(paths: HostPaths, replica: ReplicaKey): Promis
 }
 
 /** Deletes a marked replica (`MoveMarks.delete`). The snapshots go first, because only the mark shows that they are due. */
-export async function deleteMoved(paths: Pools, replica: ReplicaKey, spared?: Workshop): Promise<void> {
+export async function deleteMoved(paths: Pools, replica: ReplicaKey, spared?: StagingArea): Promise<void> {
   const moved = await findMoved(paths, replica);
   if (moved === null) return;
   const live = paths.view(backingDirectory(paths, replica));

@@ -34,19 +34,19 @@ import {
   readEntries,
 } from './snapshot-files.js';
 import { checkBacking, requirePoolOf } from './verification.js';
-import type { Shelf, Unfinished, Workshop } from './workshop.js';
+import type { StagedItems, Staged, StagingArea } from './staging.js';
 
 /** What a rollback works with. */
 export interface RollbackParts {
   readonly paths: Pools;
   readonly mounter: Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile'>;
-  readonly workshop: Workshop;
+  readonly staging: StagingArea;
   /** By volume ID. */
-  readonly prepared: Shelf<NextData>;
+  readonly prepared: StagedItems<NextData>;
 }
 
 /** The new data of a rollback, complete and on the disk. */
-export interface NextData extends Unfinished {
+export interface NextData extends Staged {
   /** What it was made from, and for which size. */
   readonly recipe: string;
 }
@@ -98,12 +98,12 @@ export async function exchangeClaim(
   replica: Replica,
   name: string,
 ): Promise<number | null> {
-  const { paths, mounter, workshop } = parts;
+  const { paths, mounter, staging } = parts;
   const { pool } = replica;
   const { source } = await readOrder(paths, replica, name);
   // What a crash has left takes space, and may have other names for both files.
   await dropPendingRollbacks(paths, replica);
-  await workshop.sweep(pool);
+  await staging.sweep(pool);
   // Containers would also write into a copy that somebody has made with hard links.
   if ((await readFromPool(pool, () => lstat(source))).nlink > 1) return null;
   if (!(await onPool(pool, () => mounter.canShareBlocks(path.dirname(source))))) return 0;
@@ -165,14 +165,14 @@ async function readOrder(paths: Pools, replica: Replica, name: string): Promise<
 /** Builds the new data of a rollback beside the live data. */
 export async function buildNextData(
   ctx: Ctx,
-  { paths, workshop }: RollbackParts,
+  { paths, staging }: RollbackParts,
   replica: Replica,
   { name, progress }: Omit<Rollback, 'kept'>,
 ): Promise<NextData> {
   const { pool } = replica;
   const { source, leastBytes, recipe } = await readOrder(paths, replica, name);
   const mode = replica.isThick ? 'thick' : 'share';
-  return workshop.build(replica, async (directory) => {
+  return staging.build(replica, async (directory) => {
     const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
     await copy.synced(ctx);
     const nameNext = () => rename(path.join(directory, BACKING_FILE), path.join(directory, NEXT_FILE));
@@ -188,18 +188,18 @@ async function takeNextData(
   replica: Replica,
   wanted: Switch,
 ): Promise<NextData> {
-  const { paths, workshop } = parts;
+  const { paths, staging } = parts;
   const { recipe, source } = await readOrder(paths, replica, wanted.name);
   const prepared = parts.prepared.take(replica.volumeId);
   if (wanted.kept.exchangedWith !== undefined) {
-    await prepared?.workplace[Symbol.asyncDispose]();
-    return workshop.build(replica, async (directory) => {
+    await prepared?.stagingDirectory[Symbol.asyncDispose]();
+    return staging.build(replica, async (directory) => {
       await writeToPool(paths, replica.pool, () => link(source, path.join(directory, NEXT_FILE)));
       return { recipe };
     });
   }
   if (prepared?.recipe === recipe) return prepared;
-  await prepared?.workplace[Symbol.asyncDispose]();
+  await prepared?.stagingDirectory[Symbol.asyncDispose]();
   return buildNextData(ctx, parts, replica, wanted);
 }
 
@@ -211,8 +211,8 @@ async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, want
   await readOrder(paths, replica, wanted.name);
   const live = paths.view(backingFile(paths, replica));
   await using lock = await mounter.lockFile(ctx, live);
-  await using workplace = (await takeNextData(ctx, parts, replica, wanted)).workplace;
-  const { directory } = workplace;
+  await using stagingDirectory = (await takeNextData(ctx, parts, replica, wanted)).stagingDirectory;
+  const { directory } = stagingDirectory;
   // Afterwards, the second name of the replaced file would look like the only copy of what containers have written.
   await removeSecondName(paths, replica);
   const isCopy = await keepLiveData(ctx, parts, replica, { directory, identity: lock.identity });

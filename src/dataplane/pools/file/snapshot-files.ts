@@ -28,7 +28,7 @@ import {
   forgetDescriptions,
   readDescription,
 } from './snapshot-descriptions.js';
-import type { Workshop } from './workshop.js';
+import type { StagingArea } from './staging.js';
 
 /** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
 export const NEXT_FILE = 'next.img';
@@ -241,7 +241,7 @@ export async function eraseSnapshot(paths: Pools, replica: ReplicaKey, name: str
  * Deletes all snapshots of a replica, and all unfinished work for it.
  * @param spared keeps what it has open, if the volume lives on: a backup may still have to read its private copy
  */
-export async function eraseSnapshots(paths: Pools, replica: ReplicaKey, spared?: Workshop): Promise<void> {
+export async function eraseSnapshots(paths: Pools, replica: ReplicaKey, spared?: StagingArea): Promise<void> {
   const { pool, volumeId } = replica;
   const directory = paths.view(snapshotsDirectory(paths, replica));
   await moveAside(paths, replica, directory, () => eraseDirectory(paths, pool, directory));

@@ -7,7 +7,7 @@ import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { MakingDeps } from './deps.js';
-import { type LabeledCommand, type Phase, type Wishes, wishesOf } from './labels.js';
+import { type LabeledCommand, type Phase, type BackupLabels, backupLabelsOf } from './labels.js';
 
 /** Checks a `UsingHost`. */
 export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.string()).min(1) });
@@ -15,7 +15,7 @@ export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.st
 export type UsingHost = z.infer<typeof usingHostShape>;
 
 const texts = z.array(z.string());
-const preparedShape = z.object({ stop: texts, notes: texts, flaws: texts });
+const preparedShape = z.object({ stop: texts, notes: texts, failures: texts });
 /** The IDs of the containers to stop for the snapshot, what users should know, and why the backup will not be what they have asked for. */
 type Prepared = z.infer<typeof preparedShape>;
 
@@ -37,7 +37,7 @@ const afterRoute: RequestRoute<string[], string[]> = {
 /** The volumes are reserved meanwhile, so a command that hangs must not be awaited for ever. */
 const COMMAND_MS = 3_600_000;
 
-interface Labeled extends Wishes {
+interface Labeled extends BackupLabels {
   readonly id: string;
   readonly name: string;
   readonly hasImage: boolean;
@@ -54,7 +54,7 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
     return {
       stop,
       notes: unheard.filter(({ hasImage }) => hasImage).map(noteOnIgnored),
-      flaws: unheard.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
+      failures: unheard.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
     };
   });
   deps.link.serveRequest(life, afterRoute, async (ctx, { input }) => {
@@ -88,7 +88,10 @@ export async function prepareContainers(
     prepared.push({ ...host, ...(await deps.link.request(ctx, host.node, beforeRoute, host.volumes)) });
   for (const { node, stop, volumes } of prepared)
     if (stop.length > 0) await deps.users.stop(ctx, node, { operation, volumes, only: stop });
-  return { notes: prepared.flatMap(({ notes }) => notes), flaws: prepared.flatMap(({ flaws }) => flaws) };
+  return {
+    notes: prepared.flatMap(({ notes }) => notes),
+    failures: prepared.flatMap(({ failures }) => failures),
+  };
 }
 
 /**
@@ -124,7 +127,7 @@ async function findLabeled(
     const container = await engine.inspect(ctx, 'containers', id);
     if (container === null) continue;
     const image = await engine.inspect(ctx, 'images', asText(container['Image']));
-    labeled.push({ id, name, hasImage: image !== null, ...wishesOf(container, image) });
+    labeled.push({ id, name, hasImage: image !== null, ...backupLabelsOf(container, image) });
   }
   return labeled;
 }

@@ -15,7 +15,7 @@ export interface LabeledCommand {
 }
 
 /** What a container asks of a backup. */
-export interface Wishes extends Readonly<Record<Phase, LabeledCommand | null>> {
+export interface BackupLabels extends Readonly<Record<Phase, LabeledCommand | null>> {
   /** `for good`: somebody else starts it again. */
   readonly stop: 'for the snapshot' | 'for good' | null;
   /** The labels that do not count, because the image may have set them. */
@@ -25,10 +25,10 @@ export interface Wishes extends Readonly<Record<Phase, LabeledCommand | null>> {
 const PREFIX = 'docker-volume-backup.';
 
 /**
- * Returns the wishes of a container. An image must not be able to stop its container, or to run commands as another user.
+ * Returns what the labels of a container ask of a backup. An image must not be able to stop its container, or to run commands as another user.
  * @param image its inspection; null if it was removed
  */
-export function wishesOf(container: JsonObject, image: JsonObject | null): Wishes {
+export function backupLabelsOf(container: JsonObject, image: JsonObject | null): BackupLabels {
   const labels = labelsOf(container);
   const names = Object.keys(labels).filter((name) => name.startsWith(PREFIX));
   const ignored = names.filter((name) => image === null || labelsOf(image)[name] === labels[name]);

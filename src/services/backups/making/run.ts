@@ -56,7 +56,7 @@ const checkpointShape = z.object({
   /** What users should know. */
   notes: z.array(z.string()).default([]),
   /** Why the present run will fail, but only after it has saved the volumes. */
-  flaws: z.array(z.string()).default([]),
+  failures: z.array(z.string()).default([]),
   /** The result. */
   backups: z
     .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
@@ -118,7 +118,7 @@ export class BackupRun {
         'conflict',
         `the backup was interrupted ${String(MOST_RUNS)} times: "docker openebs logs" may say why`,
       );
-    await this.#save(ctx, { runs, flaws: [] });
+    await this.#save(ctx, { runs, failures: [] });
     try {
       await this.disownOpenUpload(ctx);
       const volumes = await choose();
@@ -138,7 +138,7 @@ export class BackupRun {
       const problems = await resumeContainers(ctx, this.#deps, this.#operation.id, hosts);
       await this.note(ctx, problems);
       // The service may be down now, and nobody reads the remark of a scheduled backup.
-      await this.#addFlaws(ctx, problems);
+      await this.#addFailures(ctx, problems);
       await this.#save(ctx, { hosts: [] });
     }
     await this.#operation.release(ctx);
@@ -176,9 +176,9 @@ export class BackupRun {
     await this.note(life, read?.notes ?? []);
     const [takenAt, uploaded] = await this.#uploadVolumes(life, volumes);
     if (read) await this.#uploadProject(life, read, uploaded);
-    const { flaws } = this.#saved;
-    if (flaws.length > 0)
-      throw new AppError('conflict', `the files of the volumes are saved, but ${flaws.join('. Also, ')}`);
+    const { failures } = this.#saved;
+    if (failures.length > 0)
+      throw new AppError('conflict', `the files of the volumes are saved, but ${failures.join('. Also, ')}`);
     await failPoint('before backup report');
     await this.#save(life, {
       backups: uploaded.map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
@@ -200,7 +200,7 @@ export class BackupRun {
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (hasCode(reason, ...TEMPORARY) && this.#saved.runs < MOST_RUNS) throw reason;
-      await this.#addFlaws(ctx, [`not those of project ${project}: ${AppError.from(reason).message}`]);
+      await this.#addFailures(ctx, [`not those of project ${project}: ${AppError.from(reason).message}`]);
       return null;
     }
   }
@@ -213,9 +213,9 @@ export class BackupRun {
     return repository;
   }
 
-  async #addFlaws(ctx: Ctx, added: readonly string[]): Promise<void> {
+  async #addFailures(ctx: Ctx, added: readonly string[]): Promise<void> {
     if (added.length > 0)
-      await this.#save(ctx, { flaws: [...this.#saved.flaws, ...added].slice(0, MOST_NOTES) });
+      await this.#save(ctx, { failures: [...this.#saved.failures, ...added].slice(0, MOST_NOTES) });
   }
 
   /** Returns the time of the snapshot, and the backups in the order of the volumes. */
@@ -248,9 +248,9 @@ export class BackupRun {
     const operation = this.#operation;
     const hosts = usingHostsOf(this.#deps, volumes);
     if (hosts.length > 0) await this.#save(ctx, { hosts });
-    const { flaws, notes } = await prepareContainers(ctx, this.#deps, operation.id, hosts);
+    const { failures, notes } = await prepareContainers(ctx, this.#deps, operation.id, hosts);
     await this.note(ctx, notes);
-    await this.#addFlaws(ctx, flaws);
+    await this.#addFailures(ctx, failures);
     await failPoint('before backup snapshot');
     return this.#deps.privateSnapshots.take(ctx, {
       operation: operation.id,
@@ -286,7 +286,7 @@ export class BackupRun {
         kind: this.#kind,
         ...place,
         project,
-        ...(this.#saved.flaws.length > 0 && { isOfFailedRun: true as const }),
+        ...(this.#saved.failures.length > 0 && { isOfFailedRun: true as const }),
       } as const;
       const upload = { ...copy, repository: parameters.repository, identity, docker };
       await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
@@ -326,7 +326,7 @@ export function isComplete(volume: VolumeRecord): boolean {
   return (
     volume.status === 'ready' &&
     volume.cloning === undefined &&
-    volume.filling === undefined &&
+    volume.populating === undefined &&
     !isRestoring(volume)
   );
 }

@@ -11,7 +11,7 @@ import { createSetup, type RepositorySetup } from './setup.js';
 
 /** What restic needs from the rest of the plugin. */
 export interface ResticDeps
-  extends Pick<CommandDeps, 'jobs' | 'directories' | 'hostName' | 'patience'>, Omit<LockDeps, 'commands'> {
+  extends Pick<CommandDeps, 'jobs' | 'directories' | 'hostName' | 'timeouts'>, Omit<LockDeps, 'commands'> {
   readonly paths: Pick<HostPaths, 'view' | 'cache'>;
 }
 

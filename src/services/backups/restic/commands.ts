@@ -39,7 +39,7 @@ export interface ResticCommand extends Pick<Job, Passed> {
 }
 
 /** How long commands wait for a repository. */
-export interface Patience {
+export interface Timeouts {
   /** While restic retries a request. By itself, it would retry for 15 minutes. */
   readonly retryMs: number;
   readonly probeRetryMs: number;
@@ -57,10 +57,10 @@ export interface CommandDeps {
   readonly lockOwner: string;
   /** Returns the directory of the host for restic's cache, or null if its disk has no room. */
   readonly cacheDirectory: () => Promise<string | null>;
-  readonly patience?: Patience;
+  readonly timeouts?: Timeouts;
 }
 
-const PATIENCE: Patience = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_000 };
+const TIMEOUTS: Timeouts = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_000 };
 const CACHE_MOUNT = '/cache';
 const EXIT_PARTIAL = 3;
 const EXIT_INTERRUPTED = 130;
@@ -163,7 +163,7 @@ export class ResticCommands {
   }
 
   async #runWatched(ctx: Ctx, attempt: Attempt, job: Job, isProbe: boolean): Promise<JobEnd> {
-    const { probeMs, probeRetryMs, retryMs } = this.#deps.patience ?? PATIENCE;
+    const { probeMs, probeRetryMs, retryMs } = this.#deps.timeouts ?? TIMEOUTS;
     const givenUp = new AbortController();
     const giveUp = () => {
       givenUp.abort();

@@ -3,10 +3,10 @@ import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, nearest, quote } from '../../../lib/text.js';
 import { type Backup, hasFiles } from '../format.js';
-import type { RestoreWish } from './restore-requests.js';
+import type { RestoreRequest } from './restore-requests.js';
 
 /** What the user wants back. */
-export type Selection = Pick<RestoreWish, 'volume' | 'project' | 'atMs' | 'ids'>;
+export type Selection = Pick<RestoreRequest, 'volume' | 'project' | 'atMs' | 'ids'>;
 
 /** The backups to restore. */
 export interface Choice {
@@ -47,8 +47,8 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
   const notes: string[] = [];
   const problems: string[] = [];
   for (const [name, backups] of byName(eligible, 'volume')) {
-    const chosen = backups.findLast(isNamed) ?? newestUnlessInDoubt(backups, stock.presentOf(name));
-    if (chosen === undefined) problems.push(describeDoubt(name, backups));
+    const chosen = backups.findLast(isNamed) ?? newestUnlessAmbiguous(backups, stock.presentOf(name));
+    if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
     else volumes.push(chosen);
     if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
       notes.push(
@@ -149,7 +149,7 @@ function byName(backups: readonly Backup[], type: Backup['type']): Map<string, B
  * A later lineage may be the empty volume that `compose up` has created after a fire, so only the user can choose it. If the first
  * lineage also has the newest backup, somebody has restored it since. But the present volume may be another cluster's namesake.
  */
-function newestUnlessInDoubt(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
+function newestUnlessAmbiguous(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
   const newest = newestOf(backups);
   if (newest === undefined || newest.lineage !== backups[0]?.lineage) return undefined;
   const series = backups.filter(({ lineage }) => lineage === newest.lineage);
@@ -212,7 +212,7 @@ function describeFuture(volumes: readonly Backup[], { nowMs }: Stock): string[] 
     );
 }
 
-function describeDoubt(name: string, backups: readonly Backup[]): string {
+function describeAmbiguity(name: string, backups: readonly Backup[]): string {
   const series = [...Map.groupBy(backups, originOf).values()];
   const lines = series
     .flatMap((one) => newestOf(one) ?? [])

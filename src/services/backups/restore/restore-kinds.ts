@@ -10,12 +10,12 @@ import { formatSize } from '../../../lib/size.js';
 import { plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import {
-  type FillingKind,
-  fillingKind,
-  type FillingKindDeps,
-  type RunningFilling,
-} from '../../snapshots/filling/filling-kind.js';
-import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/filling/space.js';
+  type PopulatingKind,
+  populatingKind,
+  type PopulatingKindDeps,
+  type RunningPopulation,
+} from '../../snapshots/populating/populating-kind.js';
+import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/populating/space.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -23,7 +23,7 @@ import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 
 /** What these operations work with. */
-export interface RestoreKindDeps extends FillingKindDeps, RoomDeps {
+export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
   readonly restic: Pick<Restic, 'restore'>;
   readonly repositories: Pick<Repositories, 'get'>;
@@ -66,14 +66,14 @@ export function isRestoringFrom({ parameters, state }: OperationRecord, reposito
 }
 
 /** Returns the kind of operation that restores into a new or an existing volume. */
-export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
+export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource> {
   const queues = new KeyedMutex();
-  return fillingKind(deps, {
+  return populatingKind(deps, {
     name: 'restore',
     source: restoreSourceShape,
     step: 'restoring the files',
     check: (ctx, operation) => checkRoom(ctx, deps, operation),
-    fill(ctx, operation, directory) {
+    populate(ctx, operation, directory) {
       const { source } = operation.parameters;
       return queues.run(source.queue, ctx.signal, () =>
         twiceIfDamaged(async () => {
@@ -111,7 +111,11 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
   };
 }
 
-function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<RestoreSource>): Promise<void> {
+function checkRoom(
+  ctx: Ctx,
+  deps: RoomDeps,
+  { parameters }: RunningPopulation<RestoreSource>,
+): Promise<void> {
   const { source, target, volume } = parameters;
   const otherwise = target.isNew
     ? 'choose another place with --pool or --node'
@@ -123,7 +127,7 @@ function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<Rest
 async function explainNoRoom(
   ctx: Ctx,
   { records }: RestoreKindDeps,
-  { parameters: { source, target, volume: name } }: RunningFilling<RestoreSource>,
+  { parameters: { source, target, volume: name } }: RunningPopulation<RestoreSource>,
 ): Promise<AppError> {
   const { wantedBytes } = (await records.fetch(ctx, name)) ?? { wantedBytes: 0 };
   const filesBytes = source.backup.sizeBytes + source.backup.fileCount * BLOCK_BYTES;
@@ -153,7 +157,7 @@ async function explainNoRoom(
 async function empty(
   ctx: Ctx,
   { jobs }: RestoreKindDeps,
-  { id, parameters }: RunningFilling<RestoreSource>,
+  { id, parameters }: RunningPopulation<RestoreSource>,
   directory: string,
 ): Promise<void> {
   const { code, errors } = await jobs.run(ctx, {
@@ -192,7 +196,7 @@ function continuesSeries(volume: string, { backup, paths }: RestoreSource): bool
 async function adoptSeries(
   ctx: Ctx,
   { records, reports }: RestoreKindDeps,
-  { parameters: { volume: name, source } }: RunningFilling<RestoreSource>,
+  { parameters: { volume: name, source } }: RunningPopulation<RestoreSource>,
 ): Promise<void> {
   const volume = await records.fetch(ctx, name);
   if (volume === null || !continuesSeries(name, source)) return;

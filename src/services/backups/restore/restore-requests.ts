@@ -4,8 +4,8 @@ import type { Ctx } from '../../../context.js';
 import type { Configuration } from '../../projects/manifest.js';
 import { type Backup, backupShape } from '../format.js';
 
-/** Checks a `RestoreWish`. */
-export const restoreWishShape = z.strictObject({
+/** Checks a `RestoreRequest`. */
+export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
   /** Without a volume and a project, the user wants everything. */
   volume: z.string().optional(),
@@ -29,7 +29,7 @@ export const restoreWishShape = z.strictObject({
   restart: z.boolean(),
 });
 /** What the user has asked for. */
-export type RestoreWish = z.infer<typeof restoreWishShape>;
+export type RestoreRequest = z.infer<typeof restoreRequestShape>;
 
 /** Checks a `PlannedRestore`. */
 export const plannedRestoreShape = z.strictObject({
@@ -58,7 +58,7 @@ export interface RestorePlan {
 
 /** Checks a `BeginRequest`. */
 export const beginRequestShape = z.strictObject({
-  wish: restoreWishShape,
+  request: restoreRequestShape,
   planned: plannedRestoreShape,
   /** The operations with the same value download one after the other. */
   queue: z.string().max(64),
@@ -90,7 +90,7 @@ export interface RestoreRequests {
    * Chooses the backups, and finds most reasons for a failure. Changes nothing.
    * @throws `not_found`; `invalid_argument`; `conflict` and `in_use` with the remedy; RepositoryError
    */
-  plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan>;
+  plan(ctx: Ctx, request: RestoreRequest): Promise<RestorePlan>;
   /** Begins the operation for one backup of a plan. It never replaces a volume that did not exist at the time of the plan. */
   begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore>;
   /** Reads the backup of a project's files. */

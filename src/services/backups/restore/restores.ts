@@ -10,7 +10,7 @@ import { few, quote } from '../../../lib/text.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { Operations } from '../../../operations/operations.js';
 import { hasName } from '../../../cluster/scheduler/built-in.js';
-import type { FillingKind } from '../../snapshots/filling/filling-kind.js';
+import type { PopulatingKind } from '../../snapshots/populating/populating-kind.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import { lineageOf, lostSchedulesOf, parseSchedules } from '../../../volumes/records/backup-plan.js';
@@ -39,7 +39,7 @@ import type {
   ProjectBackup,
   RestorePlan,
   RestoreRequests,
-  RestoreWish,
+  RestoreRequest,
 } from './restore-requests.js';
 
 /** What restores work with. */
@@ -53,7 +53,7 @@ export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isShared
 
 /** What a plan knows when it decides about one volume. */
 interface Planning {
-  readonly wish: RestoreWish;
+  readonly request: RestoreRequest;
   readonly repository: Repository;
   readonly operations: readonly OperationRecord[];
 }
@@ -75,7 +75,7 @@ const withSource = z.object({ source: restoreSourceShape });
 export class Restores implements RestoreRequests {
   readonly kinds: readonly OperationKind[];
   readonly #deps: RestoreDeps;
-  readonly #restore: FillingKind<RestoreSource>;
+  readonly #restore: PopulatingKind<RestoreSource>;
   readonly #extraction: OperationKind<Extraction>;
 
   constructor(deps: RestoreDeps) {
@@ -85,25 +85,25 @@ export class Restores implements RestoreRequests {
     this.kinds = [this.#restore, this.#extraction];
   }
 
-  async plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan> {
+  async plan(ctx: Ctx, request: RestoreRequest): Promise<RestorePlan> {
     const { operations, records, repositories, restic } = this.#deps;
-    await this.#rejectUnknownPlace(ctx, wish);
-    const repository = await repositories.get(ctx, wish.repository ?? this.#repositoryOf(wish));
+    await this.#rejectUnknownPlace(ctx, request);
+    const repository = await repositories.get(ctx, request.repository ?? this.#repositoryOf(request));
     const presentOf = (name: string) => {
       const volume = records.readableVolume(name);
       return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
     };
     const backups = await restic.list(ctx, repository);
-    const elsewhere = await this.#lookElsewhere(ctx, wish, repository, backups);
-    if (elsewhere.problems.length > 0 && (!wantsAll(wish) || backups.length === 0))
+    const elsewhere = await this.#lookElsewhere(ctx, request, repository, backups);
+    if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
       throw new AppError('conflict', elsewhere.problems.join('\n'));
     const isCurrent = (backup: Backup) =>
-      !elsewhere.newer.includes(subjectOf(backup)) || wish.ids.some((id) => backup.id.startsWith(id));
+      !elsewhere.newer.includes(subjectOf(backup)) || request.ids.some((id) => backup.id.startsWith(id));
     const choice = chooseBackups(
       { repository: repository.name, backups, nowMs: Date.now(), presentOf },
-      wish,
+      request,
     );
-    const planning = { wish, repository, operations: await operations.list(ctx) };
+    const planning = { request, repository, operations: await operations.list(ctx) };
     const restores: PlannedRestore[] = [];
     const notes = [...choice.notes, ...elsewhere.notes];
     const problems = [...choice.problems, ...elsewhere.problems];
@@ -113,7 +113,7 @@ export class Restores implements RestoreRequests {
         if (planned === null) notes.push(`volume ${backup.name} exists already, and stays as it is`);
         else restores.push(planned);
       } catch (reason) {
-        if (!wantsAll(wish) || !hasCode(reason, 'conflict', 'invalid_argument')) throw reason;
+        if (!wantsAll(request) || !hasCode(reason, 'conflict', 'invalid_argument')) throw reason;
         problems.push(reason.message);
       }
     }
@@ -126,34 +126,34 @@ export class Restores implements RestoreRequests {
     };
   }
 
-  async begin(ctx: Ctx, { wish, planned, queue }: BeginRequest): Promise<BegunRestore> {
+  async begin(ctx: Ctx, { request, planned, queue }: BeginRequest): Promise<BegunRestore> {
     const { node, operations, repositories, restic } = this.#deps;
     const { action, backup, target } = planned;
-    const repository = await repositories.get(ctx, wish.repository);
-    const source = { repository: repository.name, backup, paths: pathsOf(wish), queue };
+    const repository = await repositories.get(ctx, request.repository);
+    const source = { repository: repository.name, backup, paths: pathsOf(request), queue };
     if (action === 'extract') {
-      const request = { subject: target, volumes: [], node, parameters: { directory: target, source } };
-      return { operation: (await operations.begin(ctx, this.#extraction, request)).id, notes: [] };
+      const extraction = { subject: target, volumes: [], node, parameters: { directory: target, source } };
+      return { operation: (await operations.begin(ctx, this.#extraction, extraction)).id, notes: [] };
     }
     const reading = readVolumeDescription(ctx, { restic, repository, backup });
     if (action === 'replace') {
       // An existing volume can do without a description.
       const description = await reading.catch(() => undefined);
-      const request = {
+      const replacement = {
         volume: target,
         source: withDescription(source, description),
-        target: { isNew: false, restart: wish.restart },
+        target: { isNew: false, restart: request.restart },
       } as const;
-      const { id } = await this.#restore.begin(ctx, request);
+      const { id } = await this.#restore.begin(ctx, replacement);
       return { operation: id, notes: await this.#noteLostSettings(ctx, planned, source, description) };
     }
     const description = await reading;
     const { notes, ...creation } = recreationOf(backup, description, {
       name: target,
-      node: wish.node,
-      pool: wish.pool,
-      size: wish.size,
-      hasPool: await this.#poolCheckOf(ctx, wish.node ?? node),
+      node: request.node,
+      pool: request.pool,
+      size: request.size,
+      hasPool: await this.#poolCheckOf(ctx, request.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository: repository.name,
     });
@@ -208,16 +208,16 @@ export class Restores implements RestoreRequests {
   /** After a change of `backup-repo`, the former repository keeps stale backups for ever. */
   async #lookElsewhere(
     ctx: Ctx,
-    wish: RestoreWish,
+    request: RestoreRequest,
     used: Repository,
     backups: readonly Backup[],
   ): Promise<Elsewhere> {
     const { records, repositories, restic } = this.#deps;
     const found: Elsewhere = { newer: [], notes: [], problems: [] };
-    if (wish.repository !== undefined || (wish.ids.length > 0 && !wantsAll(wish))) return found;
+    if (request.repository !== undefined || (request.ids.length > 0 && !wantsAll(request))) return found;
     const isLeftAlone = ({ lineage, name }: Backup) => {
       const volume = records.readableVolume(name);
-      return wantsAll(wish) && volume !== null && lineageOf(volume) === lineage;
+      return wantsAll(request) && volume !== null && lineageOf(volume) === lineage;
     };
     for (const other of (await repositories.list(ctx)).filter(({ name }) => name !== used.name)) {
       const listed = await restic
@@ -229,7 +229,7 @@ export class Restores implements RestoreRequests {
           );
           return [];
         });
-      const newer = newerBackups(backups, listed, wish);
+      const newer = newerBackups(backups, listed, request);
       found.newer.push(...newer.map(subjectOf));
       const needed = newer.filter((one) => one.type === 'volume' && !isLeftAlone(one));
       const text =
@@ -242,7 +242,7 @@ export class Restores implements RestoreRequests {
   }
 
   /** A volume that exists knows where its last backup is. */
-  #repositoryOf({ volume }: RestoreWish): string | undefined {
+  #repositoryOf({ volume }: RestoreRequest): string | undefined {
     const { records, repositories } = this.#deps;
     const last = volume === undefined ? undefined : records.readableVolume(volume)?.backups?.last?.repository;
     const wanted = last ?? records.backupDefault()?.backupRepository;
@@ -251,25 +251,25 @@ export class Restores implements RestoreRequests {
 
   /** Returns null for a volume that `--all` leaves alone. So users can repeat that command while their containers run. */
   async #planOne(ctx: Ctx, planning: Planning, backup: Backup): Promise<PlannedRestore | null> {
-    const { wish, repository } = planning;
+    const { request, repository } = planning;
     const open = { restic: this.#deps.restic, repository, backup };
-    await this.#rejectMissingPaths(ctx, open, pathsOf(wish));
-    const target = wish.directory ?? parseVolumeName(wish.as ?? backup.name);
+    await this.#rejectMissingPaths(ctx, open, pathsOf(request));
+    const target = request.directory ?? parseVolumeName(request.as ?? backup.name);
     const running = this.#findRunning(planning, backup, target);
-    if (wish.directory !== undefined) return { backup, target, action: 'extract', running };
+    if (request.directory !== undefined) return { backup, target, action: 'extract', running };
     const volume = await this.#deps.records.fetchRecord(ctx, target);
     if (volume === null || volume.status === 'removing') return { backup, target, action: 'create', running };
     if (running !== undefined)
       return { backup, target, action: isBeingCreated(volume) ? 'create' : 'replace', running };
-    if (wish.as !== undefined) throw takenNameError(target);
+    if (request.as !== undefined) throw takenNameError(target);
     await this.#rejectIfLost(ctx, volume);
-    if (wantsAll(wish)) return leaveAlone(volume, backup);
-    await this.#rejectUnlessReplaceable(ctx, open, wish, volume);
+    if (wantsAll(request)) return leaveAlone(volume, backup);
+    await this.#rejectUnlessReplaceable(ctx, open, request, volume);
     return { backup, target, action: 'replace' };
   }
 
   /** A second operation must not wait its turn: it would replace what containers write after the first. */
-  #findRunning({ operations, wish }: Planning, backup: Backup, target: string): string | undefined {
+  #findRunning({ operations, request }: Planning, backup: Backup, target: string): string | undefined {
     const running = operations.find(
       ({ kind, node, subject, state }) =>
         state === 'running' &&
@@ -278,7 +278,8 @@ export class Restores implements RestoreRequests {
     );
     if (running === undefined) return undefined;
     const { source } = withSource.parse(running.parameters);
-    if (source.backup.id === backup.id && isDeepStrictEqual(source.paths, pathsOf(wish))) return running.id;
+    if (source.backup.id === backup.id && isDeepStrictEqual(source.paths, pathsOf(request)))
+      return running.id;
     const text = `another restore of ${target} is running: wait for its end, or run "docker openebs operation cancel ${running.id}"`;
     throw new AppError('conflict', text);
   }
@@ -326,28 +327,28 @@ export class Restores implements RestoreRequests {
   async #rejectUnlessReplaceable(
     ctx: Ctx,
     open: OpenBackup,
-    wish: RestoreWish,
+    request: RestoreRequest,
     volume: VolumeRecord,
   ): Promise<void> {
     const { name } = volume;
-    if (wish.volume !== undefined && (wish.node ?? wish.pool) !== undefined) {
+    if (request.volume !== undefined && (request.node ?? request.pool) !== undefined) {
       const text = `volume ${name} exists, and a restore does not move it: leave --node and --pool out, or add --as`;
       throw new AppError('invalid_argument', text);
     }
-    if (wish.size !== undefined) {
+    if (request.size !== undefined) {
       const text = `volume ${name} exists: leave --size out, and first run "docker openebs volume resize ${name} SIZE"`;
       throw new AppError('invalid_argument', text);
     }
-    await this.#deps.users.check(ctx, [volume], wish.restart).catch((cause: unknown) => {
-      if (wish.project === undefined || !hasCode(cause, 'in_use')) throw cause;
-      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} stop"`;
+    await this.#deps.users.check(ctx, [volume], request.restart).catch((cause: unknown) => {
+      if (request.project === undefined || !hasCode(cause, 'in_use')) throw cause;
+      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${request.project} stop"`;
       throw new AppError('in_use', text, { cause });
     });
-    if (pathsOf(wish).length === 0) await rejectIfTooSmall(ctx, open, volume);
+    if (pathsOf(request).length === 0) await rejectIfTooSmall(ctx, open, volume);
   }
 
   /** The creation would notice it, too, but only after other volumes of the project have been replaced. */
-  async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreWish): Promise<void> {
+  async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreRequest): Promise<void> {
     const { records } = this.#deps;
     if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
       throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs node ls" lists all`);
@@ -380,12 +381,12 @@ function withDescription(source: RestoreSource, description: VolumeDescription |
   return { ...source, neededBytes, schedules: parseSchedules(description.schedules) };
 }
 
-function isBeingCreated({ filling }: VolumeRecord): boolean {
-  return filling !== undefined && filling.snapshot === undefined;
+function isBeingCreated({ populating }: VolumeRecord): boolean {
+  return populating !== undefined && populating.snapshot === undefined;
 }
 
 /** Returns absolute paths in the volume, which `..` cannot leave. Empty: all files. */
-function pathsOf({ paths }: RestoreWish): string[] {
+function pathsOf({ paths }: RestoreRequest): string[] {
   const absolute = [...new Set(paths.map((path) => posix.resolve('/', path)))];
   if (!absolute.includes('/')) return absolute;
   throw new AppError(
@@ -395,7 +396,7 @@ function pathsOf({ paths }: RestoreWish): string[] {
 }
 
 function leaveAlone(volume: VolumeRecord, backup: Backup): null {
-  if (lineageOf(volume) === backup.lineage && volume.filling === undefined) return null;
+  if (lineageOf(volume) === backup.lineage && volume.populating === undefined) return null;
   const { name } = volume;
   throw new AppError(
     'conflict',

@@ -16,7 +16,7 @@ import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import type { Operations } from '../../../operations/operations.js';
-import type { Filling, Fillings } from '../../snapshots/filling/fillings.js';
+import type { Population, Populator } from '../../snapshots/populating/populator.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { backupPlanOf, lineageOf } from '../../../volumes/records/backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
@@ -35,7 +35,7 @@ export interface VerificationDeps {
   readonly records: VolumeRecords;
   readonly operations: Pick<Operations, 'begin' | 'list' | 'get'>;
   readonly store: Pick<Store, 'diskOf' | 'allocatedBytes'>;
-  readonly fillings: Fillings;
+  readonly populator: Populator;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly restic: Pick<Restic, 'check' | 'list' | 'readFile' | 'restore'>;
   readonly reports: Pick<Reports, 'verified' | 'verificationFailed'>;
@@ -100,7 +100,7 @@ export class Verifications {
 
   /**
    * Begins a verification, from any host. If the same one is running, returns that.
-   * @throws `not_found` if the volume or its repository does not exist; what `Fillings.chooseHost` throws
+   * @throws `not_found` if the volume or its repository does not exist; what `Populator.chooseHost` throws
    */
   async begin(ctx: Ctx, request: VerificationRequest): Promise<OperationRecord> {
     const { operations, records, repositories } = this.#deps;
@@ -127,7 +127,7 @@ export class Verifications {
   #chooseHost(ctx: Ctx, volume: VolumeRecord, wanted: string | undefined, pool: string): Promise<string> {
     const node = wanted ?? storingNode(volume) ?? this.#deps.node;
     const options = { ...NOMINAL_OPTIONS, node, pool };
-    return this.#deps.fillings.chooseHost(ctx, `verify-${volume.id}`, options);
+    return this.#deps.populator.chooseHost(ctx, `verify-${volume.id}`, options);
   }
 
   async #check(ctx: Ctx, { parameters }: Verification): Promise<void> {
@@ -155,11 +155,11 @@ export class Verifications {
   }
 
   async #restore(ctx: Ctx, verification: Verification): Promise<void> {
-    const { fillings, node, records, repositories, restic, store } = this.#deps;
+    const { populator, node, records, repositories, restic, store } = this.#deps;
     const { pool, volume: key } = verification.parameters;
-    const filling = fillingOf(verification);
+    const population = populationOf(verification);
     // What an earlier attempt has restored may be of another backup, and would not be read from the repository again.
-    await fillings.abandon(ctx, filling);
+    await populator.abandon(ctx, population);
     const volume = await records.fetchRecord(ctx, key.name);
     if (volume?.id !== key.id) throw new AppError('not_found', `volume ${key.name} was removed meanwhile`);
     const repository = await repositories.get(ctx, verification.parameters.repository);
@@ -167,8 +167,8 @@ export class Verifications {
     const options = { ...(await this.#readOptions(ctx, repository, backup)), ...TEMPORARY_OPTIONS, pool };
     const need = { pool, host: records.nodeName(node), bytes: await this.#estimateBytes(volume, backup) };
     await withinHalfOfPool(ctx, store, need, async (guarded) => {
-      await fillings.create(guarded, filling, { options });
-      await fillings.write(guarded, filling, (dataDirectory) =>
+      await populator.create(guarded, population, { options });
+      await populator.write(guarded, population, (dataDirectory) =>
         restic.restore(guarded, repository, {
           id: backup.id,
           dataDirectory,
@@ -204,10 +204,10 @@ export class Verifications {
   }
 
   async #finish(ctx: Ctx, verification: Verification): Promise<void> {
-    const { fillings, reports } = this.#deps;
+    const { populator, reports } = this.#deps;
     const { repository, volume } = verification.parameters;
     const { id, time, sizeBytes } = backupShape.parse(verification.checkpoint());
-    await fillings.abandon(ctx, fillingOf(verification));
+    await populator.abandon(ctx, populationOf(verification));
     await reports.verified(ctx, { volume, backup: { id, repository, at: time } });
     const what = `backup ${id.slice(0, 8)} of ${time} (${formatSize(sizeBytes)})`;
     await verification.remark(
@@ -217,18 +217,18 @@ export class Verifications {
   }
 
   async #undo(ctx: Ctx, verification: Verification): Promise<void> {
-    const { fillings, operations, reports } = this.#deps;
+    const { populator, operations, reports } = this.#deps;
     const { ending, error } = await operations.get(ctx, verification.id);
     // The runner retries the clean-up, which must not send the notifications again each time.
     if (ending === 'failed' && verification.checkpoint() !== REPORTED) {
       await reports.verificationFailed(ctx, verification.parameters.volume, error);
       await verification.saveCheckpoint(ctx, REPORTED);
     }
-    await fillings.abandon(ctx, fillingOf(verification));
+    await populator.abandon(ctx, populationOf(verification));
   }
 }
 
-function fillingOf({ id }: Verification): Filling {
+function populationOf({ id }: Verification): Population {
   return { operation: id, kind: VERIFICATION, volume: `verify-${id}` };
 }
 

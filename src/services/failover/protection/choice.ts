@@ -36,8 +36,8 @@ export interface Choice {
 /** Why a host has not become the standby. */
 interface Refusal {
   readonly reasons: readonly string[];
-  /** True if it did not answer or a copy failed, so that it may still be able to start the parcel that it has. */
-  readonly isInDoubt: boolean;
+  /** True if it did not answer or a copy failed, so that it may still be able to start the bundle that it has. */
+  readonly isInconclusive: boolean;
 }
 
 /** A host that the scheduler has judged. */
@@ -51,7 +51,7 @@ const HOST_POLL_MS = 1000;
 const FAILED_COPY_MS = 300_000;
 const MOST_PROBLEMS = 20;
 
-/** Tries one host after the other, and sends the parcel only to the one that it chooses. */
+/** Tries one host after the other, and sends the bundle only to the one that it chooses. */
 export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Search): Promise<Choice> {
   const { record, assessment, last } = search;
   const none = (problems: readonly string[], kept: Pick<Cover, 'standby' | 'version'> | null = null) => ({
@@ -73,7 +73,7 @@ export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Sear
     }
     problems.push(...result.reasons);
     // If it returns after this host is lost, it is better than none.
-    keepsStandby ||= result.isInDoubt && candidate.host === record.standby && record.version !== null;
+    keepsStandby ||= result.isInconclusive && candidate.host === record.standby && record.version !== null;
   }
   if (problems.length === 0)
     problems.push('the cluster has no other host: add one with "docker openebs cluster join"');
@@ -115,12 +115,12 @@ async function tryHost(
 ): Promise<Delivered | Refusal> {
   const { host: node } = candidate;
   const host = `host ${deps.records.nodeName(node)}`;
-  const unavailable = { reasons: [`${host} is unavailable`], isInDoubt: true };
+  const unavailable = { reasons: [`${host} is unavailable`], isInconclusive: true };
   if (isUnavailable(deps.liveness, node)) return unavailable;
   if (!candidate.isPossible)
-    return { reasons: [`${host} is ruled out (${candidate.reason})`], isInDoubt: false };
+    return { reasons: [`${host} is ruled out (${candidate.reason})`], isInconclusive: false };
   const failed = search.failedCopies.get(node);
-  if (failed && failed.untilMs > performance.now()) return { reasons: [failed.reason], isInDoubt: true };
+  if (failed && failed.untilMs > performance.now()) return { reasons: [failed.reason], isInconclusive: true };
   // A connection to a host without power fails only after minutes.
   const lost = new AbortController();
   const timer = setInterval(() => {
@@ -131,7 +131,9 @@ async function tryHost(
     return await checkAndDeliver(limited, deps, search, node);
   } catch (reason) {
     ctx.signal.throwIfAborted();
-    return lost.signal.aborted ? unavailable : { reasons: [AppError.from(reason).message], isInDoubt: true };
+    return lost.signal.aborted
+      ? unavailable
+      : { reasons: [AppError.from(reason).message], isInconclusive: true };
   } finally {
     clearInterval(timer);
   }
@@ -147,7 +149,7 @@ async function checkAndDeliver(
   const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
   const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
   const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
-  if (reasons.length > 0) return { reasons, isInDoubt: verdict.isInDoubt };
+  if (reasons.length > 0) return { reasons, isInconclusive: verdict.isInconclusive };
   return deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict'))
       failedCopies.set(node, {

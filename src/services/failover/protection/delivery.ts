@@ -1,4 +1,4 @@
-/** Gives a standby the images and the parcel of a project, unless it has them. */
+/** Gives a standby the images and the bundle of a project, unless it has them. */
 import { createHash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
@@ -8,14 +8,14 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { readTar } from '../../../lib/tar.js';
 import type { SavedImage } from '../../projects/manifest.js';
 import { type ImageIds, sendImages } from '../../projects/sending/images.js';
-import type { Parcel } from '../../projects/sending/parcel.js';
+import type { Bundle } from '../../projects/sending/bundle.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
-import type { StandbyParcel } from '../parcels.js';
+import type { StandbyBundle } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { type Assessment, standbyTagOf } from './needs.js';
-import { parcelRoute, type Verdict } from './routes.js';
+import { bundleRoute, type Verdict } from './routes.js';
 
-/** A parcel that a standby has confirmed. */
+/** A bundle that a standby has confirmed. */
 export interface Delivered {
   readonly version: string;
   /** Of its content. It stays in memory, because it would help to guess passwords. */
@@ -50,12 +50,12 @@ export async function deliver(
     tagOf: standbyTagOf,
     reportProgress,
   });
-  const parcel = parcelOf(assessment, ids);
+  const bundle = bundleOf(assessment, ids);
   const files = [...assessment.archives].map(([path, archive]) => ({
     path,
     base64: archive.toString('base64'),
   }));
-  const content = JSON.stringify([parcel, files, verdict.missingDirectories]);
+  const content = JSON.stringify([bundle, files, verdict.missingDirectories]);
   const digest = createHash('sha256').update(content).digest('hex');
   if (last?.digest === digest && verdict.versions.includes(last.version)) return last;
   for (const image of images)
@@ -64,16 +64,16 @@ export async function deliver(
     files.some((file) => file.path.startsWith(`${one}/`)),
   ))
     files.push({ path, base64: (await deps.hosts.packEmpty(ctx, path)).toString('base64') });
-  const sent: StandbyParcel = {
+  const sent: StandbyBundle = {
     name,
     version: randomBytes(8).toString('hex'),
-    parcel,
+    bundle,
     tags: images.map(standbyTagOf),
     files: files.toSorted((one, other) => one.path.length - other.path.length),
   };
   const body = Readable.from([Buffer.from(JSON.stringify(sent))]);
-  await text(await deps.link.stream(ctx, node, parcelRoute, { input: null, body }));
-  await failPoint('after standby has received a parcel');
+  await text(await deps.link.stream(ctx, node, bundleRoute, { input: null, body }));
+  await failPoint('after standby has received a bundle');
   return { version: sent.version, digest };
 }
 
@@ -84,13 +84,13 @@ function idThere({ id, reference }: SavedImage, ids: ImageIds): string {
   return there;
 }
 
-function parcelOf({ observed, compose }: Assessment, ids: ImageIds): Parcel {
+function bundleOf({ observed, compose }: Assessment, ids: ImageIds): Bundle {
   const containers = observed.containers.map((container) => {
     const { id, reference } = container.image;
     const there = idThere(container.image, ids);
     const isById = id.startsWith(reference) || id.startsWith(`sha256:${reference}`);
     const image = { id: there, reference: isById ? there : reference };
-    // The record says what runs, so a stop or a start needs no new parcel.
+    // The record says what runs, so a stop or a start needs no new bundle.
     return { ...container, image, wasRunning: false, copiedFiles: compose.copied.get(container.id) ?? [] };
   });
   const deployment = { source: compose.source, files: [], services: null, volumes: [], images: [] };

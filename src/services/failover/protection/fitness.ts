@@ -179,7 +179,7 @@ async function isContentUsable(
   const isInUse = (await deps.standbyEngine.mountedPaths(ctx)).some((one) =>
     `${one}/`.startsWith(`${path}/`),
   );
-  return !isInUse && isReplaceable(archive, (await deps.parcels.formerFiles(name))[path], names);
+  return !isInUse && isReplaceable(archive, (await deps.bundles.formerFiles(name))[path], names);
 }
 
 /** Returns the directories above these paths that this host lacks, parents first. */

@@ -3,10 +3,10 @@
  * the record of a stop: one records what runs, the other chooses and supplies the standby.
  *
  * INVARIANTS
- * - A record names a version only after the standby has that parcel and its images.
+ * - A record names a version only after the standby has that bundle and its images.
  * - A dead disk ends containers, and hides files and images. So what this host observes counts only if its disks work afterwards. The
- *   exception is a new container, whose data the older parcel may not understand.
- * - Only the chosen standby gets the parcel.
+ *   exception is a new container, whose data the older bundle may not understand.
+ * - Only the chosen standby gets the bundle.
  * - A record with an arrival belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -203,7 +203,7 @@ export class Protection {
     }
     const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
-    await deps.parcels.noteFiles(record.name, ownFilesOf(assessment));
+    await deps.bundles.noteFiles(record.name, ownFilesOf(assessment));
     project.memoryBytes = assessment.needs.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]

@@ -69,7 +69,7 @@ function updated(record: FailoverRecord, now: Presence): FailoverRecord {
   const { containers, isInterrupted, unstarted, volumes } = now;
   const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
   const running = [...new Set([...now.running, ...waiting])].toSorted();
-  // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the parcel.
+  // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the bundle.
   const isOutdated = record.observed?.node === record.node && !describes(record, now);
   const version = isOutdated ? null : record.version;
   const problems = running.length === 0 ? [] : record.problems;

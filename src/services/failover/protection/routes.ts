@@ -9,7 +9,7 @@ const pathNeed = z.object({
   path: z.string(),
   /** What it is on the host of the project. */
   kind: z.enum(['directory', 'file', 'missing', 'unknown']),
-  /** Of its content. Null: the parcel has no copy, so the standby needs its own. */
+  /** Of its content. Null: the bundle has no copy, so the standby needs its own. */
   digest: z.string().nullable(),
   /** True if that is because of its size. */
   isLarge: z.boolean(),
@@ -48,7 +48,7 @@ const needsShape = z.object({
   processors: z.number(),
   cephPools: texts,
   paths: z.array(pathNeed).readonly(),
-  /** The paths of all files in the parcel. */
+  /** The paths of all files in the bundle. */
   copies: texts,
   /** Of all projects that would arrive together with this one. */
   memoryBytes: z.number(),
@@ -60,10 +60,10 @@ const verdictShape = z.object({
   /** Why the host cannot be the standby. Each follows "host NAME ". */
   obstacles: texts,
   /** True if the only obstacle is a Ceph that does not answer, which may be the same for all hosts. */
-  isInDoubt: z.boolean(),
+  isInconclusive: z.boolean(),
   /** The parents of the copies that it lacks. */
   missingDirectories: texts,
-  /** The parcels of the project that it has. */
+  /** The bundles of the project that it has. */
   versions: texts,
 });
 /** What a host answers to the needs of a project. */
@@ -78,9 +78,9 @@ export const checkRoute: RequestRoute<Needs, Verdict> = {
   timeoutMs: 30_000,
 };
 
-/** Takes a `StandbyParcel` as its body, and answers when that is on the disk. */
-export const parcelRoute: Route<null> = {
-  name: 'standby-parcel',
+/** Takes a `StandbyBundle` as its body, and answers when that is on the disk. */
+export const bundleRoute: Route<null> = {
+  name: 'standby-bundle',
   action: 'send the configuration to',
   input: z.null(),
   timeoutMs: 60_000,

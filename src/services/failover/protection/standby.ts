@@ -1,4 +1,4 @@
-/** What this host does as a standby before a failover: it answers checks, keeps parcels and images, and deletes those that are obsolete. */
+/** What this host does as a standby before a failover: it answers checks, keeps bundles and images, and deletes those that are obsolete. */
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';
@@ -8,16 +8,16 @@ import { parseJson } from '../../../lib/json.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
-import { type ParcelKey, standbyParcelShape } from '../parcels.js';
+import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { missingParents, obstaclesTo } from './fitness.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { Rounds } from './rounds.js';
-import { checkRoute, type Needs, parcelRoute, type Verdict } from './routes.js';
+import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
 
-/** The sender names a parcel in the record within this time, or sends another one. */
-const UNNAMED_PARCEL_MS = 120_000;
-/** The images arrive between the check and the parcel. */
+/** The sender names a bundle in the record within this time, or sends another one. */
+const UNNAMED_BUNDLE_MS = 120_000;
+/** The images arrive between the check and the bundle. */
 const UNNAMED_IMAGES_MS = 3_600_000;
 const TIDY_MS = 60_000;
 
@@ -33,7 +33,7 @@ export class Standby {
   #tidying: Rounds | null = null;
   /** Two checks at once would find each other's test of a port. */
   readonly #turns = new KeyedMutex();
-  /** Version -> until when its parcel stays, although no record has named it yet. */
+  /** Version -> until when its bundle stays, although no record has named it yet. */
   readonly #unnamed = new Map<string, number>();
   readonly #expected = new Map<string, Expected>();
 
@@ -45,19 +45,19 @@ export class Standby {
   serve(ctx: Ctx): void {
     const deps = this.#deps;
     this.#tidying = new Rounds(ctx, 'delete what this host has kept as a standby', () =>
-      this.#turns.run('parcels', ctx.signal, () => this.#tidy(ctx)),
+      this.#turns.run('bundles', ctx.signal, () => this.#tidy(ctx)),
     );
     deps.link.serveRequest(ctx, checkRoute, (caller, { input }) => this.#check(caller, input));
-    deps.link.serveStream(ctx, parcelRoute, async (caller, { body }) => {
+    deps.link.serveStream(ctx, bundleRoute, async (caller, { body }) => {
       requireSharedEngine(deps);
       const json = await text(body);
-      await this.#turns.run('parcels', caller.signal, () => this.#receive(caller, json));
+      await this.#turns.run('bundles', caller.signal, () => this.#receive(caller, json));
       return Readable.from([]);
     });
     deps.failovers.onChange(() => {
       this.#tidying?.request('');
     });
-    void deps.parcels
+    void deps.bundles
       .removeUnfinished()
       .catch(() => undefined)
       .then(() => this.#tidying?.request(''));
@@ -72,22 +72,22 @@ export class Standby {
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
     const { name, images, copies } = needs;
     const obstacles = await this.#turns.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
-    const isInDoubt = obstacles.length === 0;
-    for (const pool of isInDoubt ? needs.cephPools : [])
+    const isInconclusive = obstacles.length === 0;
+    for (const pool of isInconclusive ? needs.cephPools : [])
       if (!(await this.#deps.reachesPool(ctx, pool)))
         obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
-    if (obstacles.length > 0) return { obstacles, isInDoubt, missingDirectories: [], versions: [] };
+    if (obstacles.length > 0) return { obstacles, isInconclusive, missingDirectories: [], versions: [] };
     if (!this.#expected.has(name)) this.#tidying?.request('');
     this.#expected.set(name, {
       tags: images.map(({ tag }) => tag),
       untilMs: performance.now() + UNNAMED_IMAGES_MS,
     });
     const versions: string[] = [];
-    for (const key of await this.#deps.parcels.list())
-      if (key.name === name && (await this.#deps.parcels.find(key))) versions.push(key.version);
+    for (const key of await this.#deps.bundles.list())
+      if (key.name === name && (await this.#deps.bundles.find(key))) versions.push(key.version);
     return {
       obstacles,
-      isInDoubt: false,
+      isInconclusive: false,
       versions,
       missingDirectories: await missingParents(ctx, this.#deps, copies),
     };
@@ -95,22 +95,22 @@ export class Standby {
 
   async #receive(ctx: Ctx, json: string): Promise<void> {
     // The error of a parser could quote a password.
-    const { data } = standbyParcelShape.safeParse(parseJson(json));
+    const { data } = standbyBundleShape.safeParse(parseJson(json));
     if (!data) throw new AppError('invalid_argument', 'it cannot read that: upgrade its plugin');
     ctx.signal.throwIfAborted();
-    this.#unnamed.set(data.version, performance.now() + UNNAMED_PARCEL_MS);
-    await this.#deps.parcels.save(data);
+    this.#unnamed.set(data.version, performance.now() + UNNAMED_BUNDLE_MS);
+    await this.#deps.bundles.save(data);
     this.#tidying?.request('');
   }
 
   async #tidy(ctx: Ctx): Promise<number | null> {
-    const { engine, parcels, sharesEngine } = this.#deps;
+    const { engine, bundles, sharesEngine } = this.#deps;
     const needed = new Set<string>();
-    const kept = await parcels.list();
+    const kept = await bundles.list();
     if (!sharesEngine && kept.length === 0) return null;
     for (const key of kept) {
       if (await this.#isNeeded(ctx, key)) for (const tag of await this.#verify(ctx, key)) needed.add(tag);
-      else await parcels.delete(key);
+      else await bundles.delete(key);
     }
     const present = await engine.tagsOf(ctx, STANDBY_IMAGES);
     for (const tag of this.#expectedTags()) needed.add(tag);
@@ -122,12 +122,12 @@ export class Standby {
     return needed.size > 0 ? TIDY_MS : null;
   }
 
-  /** Returns the tags of a parcel. If it could not start, the record loses its version, so that its host sends all again at once. */
-  async #verify(ctx: Ctx, key: ParcelKey): Promise<readonly string[]> {
-    const { engine, failovers, node, parcels } = this.#deps;
-    const received = await parcels.find(key);
+  /** Returns the tags of a bundle. If it could not start, the record loses its version, so that its host sends all again at once. */
+  async #verify(ctx: Ctx, key: BundleKey): Promise<readonly string[]> {
+    const { engine, failovers, node, bundles } = this.#deps;
+    const received = await bundles.find(key);
     let isComplete = received !== null;
-    for (const { image } of received?.parcel.containers ?? [])
+    for (const { image } of received?.bundle.containers ?? [])
       isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
     if (!isComplete)
       await failovers.change(ctx, key.name, (now) =>
@@ -146,11 +146,11 @@ export class Standby {
     return [...this.#expected.values()].flatMap(({ tags }) => tags);
   }
 
-  async #isNeeded(ctx: Ctx, { name, version }: ParcelKey): Promise<boolean> {
+  async #isNeeded(ctx: Ctx, { name, version }: BundleKey): Promise<boolean> {
     const { failovers, node } = this.#deps;
     const isNamedBy = (record: FailoverRecord | null) =>
       record?.version === version && (record.arrival ? record.node : record.standby) === node;
-    // The cache can be behind, so only shared state can condemn a parcel.
+    // The cache can be behind, so only shared state can condemn a bundle.
     const record = isNamedBy(failovers.get(name)) ? failovers.get(name) : await failovers.fetch(ctx, name);
     if (record && !isNamedBy(record) && (this.#unnamed.get(version) ?? 0) > performance.now()) return true;
     this.#unnamed.delete(version);

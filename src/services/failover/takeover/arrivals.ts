@@ -7,7 +7,7 @@ import type { SavedContainer } from '../../projects/manifest.js';
 import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
-import { hasParcel } from './decision.js';
+import { hasBundle } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { containersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
@@ -72,7 +72,7 @@ export class Arrivals {
 
   async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {
     const deps = this.#deps;
-    if (!(await hasParcel(deps, record))) {
+    if (!(await hasBundle(deps, record))) {
       const own = await containersOf(ctx, deps, record.name);
       // This host has taken the project back.
       if (own.length > 0)
@@ -84,10 +84,10 @@ export class Arrivals {
 
   /** The plugin would take a container of another project for one that an earlier try has created. */
   async #rejectStrangers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
-    const { engine, parcels } = this.#deps;
-    const { parcel } = await parcels.get({ name, version: version ?? '' });
+    const { engine, bundles } = this.#deps;
+    const { bundle } = await bundles.get({ name, version: version ?? '' });
     const own = await containersOf(ctx, this.#deps, name);
-    for (const wanted of parcel.containers) {
+    for (const wanted of bundle.containers) {
       const found = await engine.inspect(ctx, 'containers', wanted.name);
       if (asText(found?.['Name']) === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
         throw new AppError('conflict', `another container has the name ${wanted.name}`);

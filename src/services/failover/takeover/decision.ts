@@ -114,17 +114,17 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
   };
 }
 
-/** True if this host has the parcel, or still has the containers that should run. */
+/** True if this host has the bundle, or still has the containers that should run. */
 async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
-  if (await hasParcel(deps, record)) return true;
+  if (await hasBundle(deps, record)) return true;
   const names = (await membersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
   return record.running.every((name) => names.includes(name));
 }
 
 /** True if this host has received the version of the project that its record names. */
-export async function hasParcel(
-  { parcels }: TakeoverDeps,
+export async function hasBundle(
+  { bundles }: TakeoverDeps,
   { name, version }: FailoverRecord,
 ): Promise<boolean> {
-  return version !== null && (await parcels.find({ name, version })) !== null;
+  return version !== null && (await bundles.find({ name, version })) !== null;
 }

@@ -18,7 +18,7 @@ import { startContainers, stopContainers, switchRestartPolicies, untilSettled } 
 import { imagesOf, type SavedContainer } from '../manifest.js';
 import { observeContainers } from '../observation.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
-import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/parcel.js';
+import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/bundle.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
@@ -108,12 +108,12 @@ function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
 }
 
 async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
-  const { parcel, node } = plan;
-  const { project } = parcel;
-  await introduceVolumes(ctx, deps, node, parcel).catch(naming(deps, plan, 'cannot move to'));
+  const { bundle, node } = plan;
+  const { project } = bundle;
+  await introduceVolumes(ctx, deps, node, bundle).catch(naming(deps, plan, 'cannot move to'));
   const { manifests } = await deps.files.list(project);
   const [deployed] = await deps.files.deployments(project);
-  const images = [...(deployed?.images ?? []), ...[...manifests, parcel].flatMap(imagesOf)];
+  const images = [...(deployed?.images ?? []), ...[...manifests, bundle].flatMap(imagesOf)];
   const reportProgress = operation.reportProgress.bind(operation);
   await savePlan(deps, {
     ...plan,
@@ -125,23 +125,23 @@ async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running)
 async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running): Promise<void> {
   let plan = earlier;
   if (plan.phase === 'copying') {
-    const parcel = await packProject(ctx, deps, plan.parcel.project, plan.parcel.deployment);
-    const before = plan.parcel.containers;
-    rejectChanges([...notAmong(before, parcel.containers), ...notAmong(parcel.containers, before)]);
-    const checked = await makePlan(ctx, deps, { ...parcel, deployment: plan.parcel.deployment }, plan);
+    const bundle = await packProject(ctx, deps, plan.bundle.project, plan.bundle.deployment);
+    const before = plan.bundle.containers;
+    rejectChanges([...notAmong(before, bundle.containers), ...notAmong(bundle.containers, before)]);
+    const checked = await makePlan(ctx, deps, { ...bundle, deployment: plan.bundle.deployment }, plan);
     const portable = withoutAutomaticSubnets(
-      checked.parcel,
-      await readComposeTexts(ctx, deps, checked.parcel),
+      checked.bundle,
+      await readComposeTexts(ctx, deps, checked.bundle),
     );
     await checkVolumeMoves(ctx, deps, operation);
-    plan = await savePlan(deps, { ...checked, parcel: portable, imageIds: plan.imageIds, phase: 'stopping' });
+    plan = await savePlan(deps, { ...checked, bundle: portable, imageIds: plan.imageIds, phase: 'stopping' });
   }
   await stopHere(ctx, deps, plan);
 }
 
 /** A removed container is no obstacle any more: `docker system prune` removes each one that the move has stopped. */
 async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
-  const { project, containers } = plan.parcel;
+  const { project, containers } = plan.bundle;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
   await switchRestartPolicies(ctx, deps.engine, containers, 'off');
   await stopContainers(ctx, deps.engine, containers);
@@ -161,7 +161,7 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
 }
 
 async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
-  const { node, parcel, imageIds, mountedCopies, troubled } = plan;
+  const { node, bundle, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
   // Somebody may have started a container since the stop.
@@ -169,12 +169,12 @@ async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
   await savePlan(deps, { ...plan, phase: 'starting' });
   try {
     // A repeated step must not replace a file that a container there has mounted.
-    if ((await observeContainers(ctx, { ...deps, engine }, parcel.project)).containers.length === 0)
+    if ((await observeContainers(ctx, { ...deps, engine }, bundle.project)).containers.length === 0)
       for (const path of mountedCopies) await copyPath(ctx, deps, node, path);
-    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(parcel));
-    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(parcel, imageIds)));
-    await startContainers(ctx, engine, parcel.containers);
-    const expected = parcel.containers.filter(
+    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));
+    await startContainers(ctx, engine, bundle.containers);
+    const expected = bundle.containers.filter(
       ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
     );
     await untilSettled(ctx, engine, expected, deps.settleMs);
@@ -184,10 +184,10 @@ async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
 }
 
 /** Adds the project and its new host to an error. */
-function naming({ records }: MoveDeps, { parcel, node }: Plan, verb: string): (reason: unknown) => never {
+function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (reason: unknown) => never {
   return (reason) => {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
-    const text = `project ${parcel.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
+    const text = `project ${bundle.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
     throw new AppError(reason.code, text, { cause: reason });
   };
 }
@@ -200,7 +200,7 @@ async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters
   const runs = `project ${project} runs on host ${deps.records.nodeName(node)}`;
   const retry = retryLater(`${runs}, but its move cannot finish yet`);
   if (plan.phase !== 'arrived') await savePlan(deps, { ...plan, phase: 'arrived' }).catch(retry);
-  await removeProject(ctx, deps.engine, plan.parcel).catch(retry);
+  await removeProject(ctx, deps.engine, plan.bundle).catch(retry);
   await failPoint('after project has left its host');
   rejectIfRemoved(deps, plan);
   const problems = await copyComposeFiles(ctx, deps, plan);
@@ -241,7 +241,7 @@ async function copyPath(ctx: Ctx, { hosts, link }: MoveDeps, node: string, path:
 async function handOverHistory(
   ctx: Ctx,
   deps: MoveDeps,
-  { parcel: { project }, node, imageIds }: Plan,
+  { bundle: { project }, node, imageIds }: Plan,
 ): Promise<void> {
   for (const manifest of (await deps.files.list(project)).manifests) {
     await sendHistory(

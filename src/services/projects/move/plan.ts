@@ -11,7 +11,7 @@ import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { troubledContainers } from '../lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { Finding } from '../sending/findings.js';
-import { type Parcel, parcelShape } from '../sending/parcel.js';
+import { type Bundle, bundleShape } from '../sending/bundle.js';
 import { surveyHost, surveyOwnHost } from '../sending/survey.js';
 
 /** The name of the kind of operation. */
@@ -41,7 +41,7 @@ const planShape = z.object({
   /** The new host. It is this one if only the volumes move. */
   node: z.string(),
   force: z.boolean(),
-  parcel: parcelShape,
+  bundle: bundleShape,
   /** The names of the containers that already kept restarting here, or were unhealthy. */
   troubled: z.array(z.string()),
   notes: z.array(z.string()),
@@ -60,23 +60,23 @@ export type Plan = z.infer<typeof planShape>;
 export async function makePlan(
   ctx: Ctx,
   deps: MoveDeps,
-  parcel: Parcel,
+  bundle: Bundle,
   { node, force }: Pick<Plan, 'node' | 'force'>,
 ): Promise<Plan> {
-  const survey = node === deps.node ? surveyOwnHost(ctx, deps, parcel) : surveyHost(ctx, deps, parcel, node);
+  const survey = node === deps.node ? surveyOwnHost(ctx, deps, bundle) : surveyHost(ctx, deps, bundle, node);
   const { findings, ...copies } = await survey;
   const textsOf = (kind: Finding['kind']) =>
     findings.filter((one) => one.kind === kind).map(({ text }) => text);
   const losses = textsOf('loss');
   const refused = [...textsOf('obstacle'), ...(force ? [] : losses)];
   if (refused.length > 0) {
-    const head = `cannot move project ${parcel.project} to host ${deps.records.nodeName(node)}:`;
+    const head = `cannot move project ${bundle.project} to host ${deps.records.nodeName(node)}:`;
     const remedy = force || losses.length === 0 ? [] : ['To move it without what is not copied, use --force'];
     throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy].join('\n'));
   }
-  const troubled = await troubledContainers(ctx, deps.engine, parcel.containers);
+  const troubled = await troubledContainers(ctx, deps.engine, bundle.containers);
   const notes = [...losses, ...textsOf('note')];
-  return { ...copies, phase: 'copying', node, force, parcel, troubled, notes, imageIds: {} };
+  return { ...copies, phase: 'copying', node, force, bundle, troubled, notes, imageIds: {} };
 }
 
 /** Returns a handler that makes the runner retry after any error, such as a full disk. `situation` begins the message. */
@@ -93,6 +93,6 @@ export function findPlan({ files }: MoveDeps, project: string): Promise<Plan | n
 
 /** Writes a plan to the disk, and returns it. */
 export async function savePlan({ files }: MoveDeps, plan: Plan): Promise<Plan> {
-  await files.saveMove(plan.parcel.project, plan);
+  await files.saveMove(plan.bundle.project, plan);
   return plan;
 }

@@ -11,7 +11,7 @@ import { type Configuration, parseProjectName } from '../manifest.js';
 import { observeContainers, observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import type { ProjectTurns } from '../project-turns.js';
-import { packProject } from '../sending/parcel.js';
+import { packProject } from '../sending/bundle.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
 import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
 import {
@@ -135,7 +135,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     const plan = await findPlan(this.#deps, project);
     if (plan === null || plan.phase === 'copying') return null;
     const { containers } = await observeContainers(ctx, this.#deps, project);
-    if (!containers.every(({ id }) => plan.parcel.containers.some((one) => one.id === id))) return null;
+    if (!containers.every(({ id }) => plan.bundle.containers.some((one) => one.id === id))) return null;
     if (plan.node === node) return plan;
     const host = this.#deps.records.nodeName(plan.node);
     throw new AppError(
@@ -160,13 +160,13 @@ export class ProjectMoves implements ProjectMoveRequests {
         `the cluster has no host ${node}: "docker openebs node ls" lists all`,
       );
     const configuration = request.configuration ?? (await this.#configurationByLabels(ctx, project));
-    const parcel = await packProject(ctx, deps, project, configuration);
-    if (parcel.containers.length === 0)
+    const bundle = await packProject(ctx, deps, project, configuration);
+    if (bundle.containers.length === 0)
       throw new AppError(
         'not_found',
         `project ${project} no longer has containers on this host: repeat the command`,
       );
-    return savePlan(deps, await makePlan(ctx, deps, parcel, request));
+    return savePlan(deps, await makePlan(ctx, deps, bundle, request));
   }
 
   /** Only a command on this host can ask Compose what the files mean. For most projects, the labels of the containers say enough. */

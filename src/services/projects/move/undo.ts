@@ -9,7 +9,7 @@ import { releaseSentImages } from '../kept-images.js';
 import { startAgain, startContainers, switchRestartPolicies } from '../lifecycle.js';
 import { observeContainers, observeProject } from '../observation.js';
 import { sparingNewerTags } from '../sending/images.js';
-import { mountedVolumesOf, removeProject, unpackProject } from '../sending/parcel.js';
+import { mountedVolumesOf, removeProject, unpackProject } from '../sending/bundle.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
 import { findPlan, type MoveDeps, type Plan, retryLater, savePlan } from './plan.js';
@@ -49,30 +49,30 @@ export async function undoMove(
  * @returns false if somebody has updated the project there, so that it must stay
  */
 async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boolean> {
-  const { node, parcel, newVolumes } = plan;
+  const { node, bundle, newVolumes } = plan;
   const host = deps.records.nodeName(node);
   try {
     if (deps.records.isOfCluster(node)) {
       const engine = deps.hosts.engineOf(node);
-      const { containers } = await observeContainers(ctx, { ...deps, engine }, parcel.project);
-      if (isUpdated(parcel.containers, containers)) return false;
-      await removeProject(ctx, engine, { ...parcel, containers });
+      const { containers } = await observeContainers(ctx, { ...deps, engine }, bundle.project);
+      if (isUpdated(bundle.containers, containers)) return false;
+      await removeProject(ctx, engine, { ...bundle, containers });
       // Another driver might delete data that both hosts share.
-      const created = parcel.volumes.filter(
+      const created = bundle.volumes.filter(
         ({ name, spec }) => newVolumes.includes(name) && spec['Driver'] === 'local',
       );
       for (const { name } of created) await engine.remove(ctx, 'volumes', name).catch(unlessRefused);
     }
   } catch (cause) {
     const { message } = AppError.from(cause);
-    const text = `project ${parcel.project} may run on host ${host}, so it stays stopped here until that host has removed it: ${message}`;
+    const text = `project ${bundle.project} may run on host ${host}, so it stays stopped here until that host has removed it: ${message}`;
     // The runner must retry this whatever the cause is. Otherwise the project would stay stopped for good.
     throw new AppError('unavailable', text, { cause });
   }
   await failPoint('after project has cleared the new host');
   await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
     retryLater(
-      `project ${parcel.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
+      `project ${bundle.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
     ),
   );
   return true;
@@ -84,22 +84,22 @@ function unlessRefused(reason: unknown): void {
 }
 
 /** Starts the project on this host. It creates the containers and networks again that a prune has removed during the stop. */
-export async function runHere(ctx: Ctx, deps: MoveDeps, { parcel }: Plan): Promise<void> {
+export async function runHere(ctx: Ctx, deps: MoveDeps, { bundle }: Plan): Promise<void> {
   const { engine } = deps;
-  const { project, containers, networks } = parcel;
-  await untilMountable(ctx, deps, mountedVolumesOf(parcel));
+  const { project, containers, networks } = bundle;
+  await untilMountable(ctx, deps, mountedVolumesOf(bundle));
   await switchRestartPolicies(ctx, engine, containers, 'on');
   const now = await observeProject(ctx, deps, project);
   if (isUpdated(containers, now.containers)) return startAgain(ctx, engine, containers);
   if (now.containers.length < containers.length || now.networks.length < networks.length)
-    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, parcel));
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, bundle));
   await startContainers(ctx, engine, containers);
 }
 
 /** Returns what users must know. */
 async function returnHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<string[]> {
-  const { parcel, node } = plan;
-  const { project } = parcel;
+  const { bundle, node } = plan;
+  const { project } = bundle;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
   const outcome = await runHere(ctx, deps, plan).then(
     () => `project ${project} runs on host ${here} again`,
@@ -108,8 +108,8 @@ async function returnHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<string[
       return `project ${project} is on host ${here} again, but does not run: ${reason.message.trim()}`;
     },
   );
-  const notThere = await volumesNotOn(ctx, deps, parcel, node);
-  const moved = (await volumesNotOn(ctx, deps, parcel, deps.node)).filter((name) => !notThere.includes(name));
+  const notThere = await volumesNotOn(ctx, deps, bundle, node);
+  const moved = (await volumesNotOn(ctx, deps, bundle, deps.node)).filter((name) => !notThere.includes(name));
   if (moved.length === 0) return [outcome];
   return [
     outcome,

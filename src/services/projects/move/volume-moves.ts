@@ -9,7 +9,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { ownVolumeNames } from '../manifest.js';
-import type { Parcel } from '../sending/parcel.js';
+import type { Bundle } from '../sending/bundle.js';
 import type { MoveDeps, Plan } from './plan.js';
 
 /** The step of the project's move for which the moves of its volumes wait. */
@@ -24,10 +24,10 @@ const begunShape = z.record(z.string(), z.string()).default({});
 export async function volumesNotOn(
   ctx: Ctx,
   { records }: MoveDeps,
-  parcel: Pick<Parcel, 'volumes'>,
+  bundle: Pick<Bundle, 'volumes'>,
   node: string,
 ): Promise<string[]> {
-  const volumes = await Promise.all(ownVolumeNames(parcel).map((name) => records.fetch(ctx, name)));
+  const volumes = await Promise.all(ownVolumeNames(bundle).map((name) => records.fetch(ctx, name)));
   return volumes.flatMap((volume) => (volume && (storingNode(volume) ?? node) !== node ? volume.name : []));
 }
 
@@ -35,11 +35,11 @@ export async function volumesNotOn(
 export async function copyVolumes(
   ctx: Ctx,
   deps: MoveDeps,
-  { parcel, node }: Plan,
+  { bundle, node }: Plan,
   parent: Parent,
 ): Promise<void> {
   const after = { id: parent.id, step: LAST_PASS };
-  for (const volume of await volumesNotOn(ctx, deps, parcel, node)) {
+  for (const volume of await volumesNotOn(ctx, deps, bundle, node)) {
     const begun = begunShape.parse(parent.checkpoint());
     if (volume in begun) continue;
     const move = await deps.moves.begin(ctx, { volume, node, restart: false, after }).catch(asFinal);

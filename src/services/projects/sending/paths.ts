@@ -6,7 +6,7 @@ import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/contain
 import { few } from '../../../lib/text.js';
 import type { SendingDeps } from './deps.js';
 import { type Finding, loss, note, obstacle } from './findings.js';
-import type { Parcel } from './parcel.js';
+import type { Bundle } from './bundle.js';
 
 /** Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants those of that host. */
 export const OF_EACH_HOST =
@@ -31,10 +31,10 @@ interface PathQuestion {
 export async function surveyPaths(
   ctx: Ctx,
   deps: SendingDeps,
-  parcel: Parcel,
+  bundle: Bundle,
   node: string,
 ): Promise<PathSurvey> {
-  const specs = parcel.containers.map(({ spec }) => spec);
+  const specs = bundle.containers.map(({ spec }) => spec);
   const written = specs.flatMap(writablePathsOf);
   const mounted = new Set(specs.flatMap(pathsOf));
   const findings: Finding[] = [];
@@ -50,7 +50,7 @@ export async function surveyPaths(
       findings.push(...(await surveyUncopied(ctx, deps, { node, path })));
     else await survey(path, mountedCopies);
   }
-  const files = await composeFilesOf(ctx, deps, parcel);
+  const files = await composeFilesOf(ctx, deps, bundle);
   for (const path of files.filter((one) => !mounted.has(one))) await survey(path, composeCopies);
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
   const copies = [...mountedCopies, ...composeCopies];
@@ -61,7 +61,7 @@ export async function surveyPaths(
 }
 
 /** Returns the files that Compose reads for the project, and that this host has. */
-export async function composeFilesOf(ctx: Ctx, deps: SendingDeps, { deployment }: Parcel): Promise<string[]> {
+export async function composeFilesOf(ctx: Ctx, deps: SendingDeps, { deployment }: Bundle): Promise<string[]> {
   const { directory, files, envFiles } = deployment.source;
   if (files.length === 0) return [];
   const paths = new Set([

@@ -7,7 +7,7 @@ import { asObject, asText } from '../../../lib/json.js';
 import type { SavedNetwork } from '../manifest.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
-import type { Parcel } from './parcel.js';
+import type { Bundle } from './bundle.js';
 
 type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
 
@@ -18,14 +18,14 @@ const MAY_NAME_SUBNET = /\b(subnet|include)["']?\s*:/;
  * Removes the subnets from the networks of a project, if its Compose files prove that the engine has chosen them.
  * @param texts those of the Compose files; undefined for one that cannot be read
  */
-export function withoutAutomaticSubnets(parcel: Parcel, texts: readonly (string | undefined)[]): Parcel {
+export function withoutAutomaticSubnets(bundle: Bundle, texts: readonly (string | undefined)[]): Bundle {
   const isProven =
     texts.length > 0 && texts.every((text) => text !== undefined && !MAY_NAME_SUBNET.test(text));
-  if (!isProven || hasFixedAddress(parcel)) return parcel;
-  const networks = parcel.networks.map((one) =>
-    isOwnNetwork(parcel.project, one) ? withoutSubnets(one) : one,
+  if (!isProven || hasFixedAddress(bundle)) return bundle;
+  const networks = bundle.networks.map((one) =>
+    isOwnNetwork(bundle.project, one) ? withoutSubnets(one) : one,
   );
-  return { ...parcel, networks };
+  return { ...bundle, networks };
 }
 
 function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
@@ -33,7 +33,7 @@ function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
 }
 
 /** True if a container asks for a certain IP address, so that its network needs its subnet. */
-export function hasFixedAddress({ containers }: Parcel): boolean {
+export function hasFixedAddress({ containers }: Bundle): boolean {
   return containers
     .flatMap(({ spec }) => Object.values(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])))
     .flatMap((endpoint) => Object.values(asObject(asObject(endpoint)['IPAMConfig'])))
@@ -44,10 +44,10 @@ export function hasFixedAddress({ containers }: Parcel): boolean {
 export async function readComposeTexts(
   ctx: Ctx,
   { hosts, node }: Deps,
-  parcel: Parcel,
+  bundle: Bundle,
 ): Promise<(string | undefined)[]> {
   const texts: (string | undefined)[] = [];
-  for (const path of parcel.deployment.source.files) {
+  for (const path of bundle.deployment.source.files) {
     const isFile = (await hosts.kindOf(ctx, node, path)) === 'file';
     texts.push(isFile ? (await hosts.read(ctx, node, path))?.[0]?.content : undefined);
   }

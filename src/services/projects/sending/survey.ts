@@ -13,7 +13,7 @@ import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
 import { type Finding, loss, note, obstacle } from './findings.js';
 import { keepsTag } from './images.js';
-import type { Parcel } from './parcel.js';
+import type { Bundle } from './bundle.js';
 import { type PathSurvey, surveyPaths } from './paths.js';
 import { surveyRoute } from './routes.js';
 
@@ -26,7 +26,7 @@ export interface Survey extends PathSurvey {
 /** A project, and the host that it is to run on. */
 interface Subject {
   readonly deps: SendingDeps;
-  readonly parcel: Parcel;
+  readonly bundle: Bundle;
   readonly node: string;
   /** Of that host. */
   readonly engine: ProjectEngine;
@@ -38,22 +38,22 @@ interface Subject {
  * Compares what a project needs with what another host has.
  * @throws `unavailable` if that host is; `invalid_argument` if its setting CLUSTER_API is off
  */
-export async function surveyHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: string): Promise<Survey> {
-  const findings = await askPlugin(ctx, deps, parcel, node);
+export async function surveyHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<Survey> {
+  const findings = await askPlugin(ctx, deps, bundle, node);
   const subject = {
     deps,
-    parcel,
+    bundle,
     node,
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
   findings.push(...(await surveyContainers(ctx, subject)), ...surveyReferences(subject));
   const architecture = await deps.hosts.architectureOf(ctx, node);
-  for (const { image } of new Map(parcel.containers.map((one) => [one.image.id, one])).values())
+  for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await surveyImage(ctx, subject, image, architecture)));
-  for (const network of parcel.networks) findings.push(...(await surveyNetwork(ctx, subject, network)));
+  for (const network of bundle.networks) findings.push(...(await surveyNetwork(ctx, subject, network)));
   const newVolumes: string[] = [];
-  for (const volume of parcel.volumes) {
+  for (const volume of bundle.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
       findings.push(
         ...(await surveyUsers(ctx, subject, volume)),
@@ -65,20 +65,20 @@ export async function surveyHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel, no
     if (!isThere) newVolumes.push(volume.name);
     findings.push(...surveyForeignVolume(subject, volume, isThere));
   }
-  const paths = await surveyPaths(ctx, deps, parcel, node);
+  const paths = await surveyPaths(ctx, deps, bundle, node);
   return { ...paths, newVolumes, findings: [...findings, ...paths.findings] };
 }
 
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
-export async function surveyOwnHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel): Promise<Survey> {
+export async function surveyOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<Survey> {
   const findings: Finding[] = [];
-  for (const volume of parcel.volumes.filter(({ id }) => id !== null))
-    findings.push(...(await surveyUsers(ctx, { deps, parcel }, volume)));
+  for (const volume of bundle.volumes.filter(({ id }) => id !== null))
+    findings.push(...(await surveyUsers(ctx, { deps, bundle }, volume)));
   return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
 }
 
-async function askPlugin(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: string): Promise<Finding[]> {
-  const { project, containers } = parcel;
+async function askPlugin(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<Finding[]> {
+  const { project, containers } = bundle;
   const host = deps.records.nodeName(node);
   const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
   const { snapshots, portProblems } = await deps.link.request(ctx, node, surveyRoute, { project, ports });
@@ -88,23 +88,23 @@ async function askPlugin(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: stri
   return [...findings, obstacle(text)];
 }
 
-async function surveyContainers(ctx: Ctx, { deps, parcel, engine, host }: Subject): Promise<Finding[]> {
-  const { containers: namesakes } = await observeContainers(ctx, { ...deps, engine }, parcel.project);
+async function surveyContainers(ctx: Ctx, { deps, bundle, engine, host }: Subject): Promise<Finding[]> {
+  const { containers: namesakes } = await observeContainers(ctx, { ...deps, engine }, bundle.project);
   if (namesakes.length > 0)
     return [
       obstacle(
-        `host ${host} has a project ${parcel.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
+        `host ${host} has a project ${bundle.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
       ),
     ];
   const findings: Finding[] = [];
-  for (const { name } of parcel.containers)
+  for (const { name } of bundle.containers)
     if (await engine.inspect(ctx, 'containers', name))
       findings.push(obstacle(`host ${host} has a container with the name ${name}: rename or remove it`));
   return findings;
 }
 
 /** Checks what the containers say about other containers and about hosts. */
-function surveyReferences({ parcel: { containers }, node, host }: Subject): Finding[] {
+function surveyReferences({ bundle: { containers }, node, host }: Subject): Finding[] {
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
   return containers.flatMap(({ name, spec }) => {
     const findings = containersOf(spec)
@@ -142,16 +142,16 @@ async function surveyImage(
 }
 
 async function surveyNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): Promise<Finding[]> {
-  const { deps, parcel, engine, host } = subject;
+  const { deps, bundle, engine, host } = subject;
   const { name } = network;
   const there = await engine.inspect(ctx, 'networks', name);
-  if (!isOwnNetwork(parcel.project, network))
+  if (!isOwnNetwork(bundle.project, network))
     return there ? [] : [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
-  if (there && labelsOf(there)[PROJECT_LABEL] !== parcel.project)
+  if (there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
     return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
   const joined = Object.entries(asObject((await deps.engine.inspect(ctx, 'networks', name))?.['Containers']));
   const others = joined
-    .filter(([id]) => !parcel.containers.some((one) => one.id === id))
+    .filter(([id]) => !bundle.containers.some((one) => one.id === id))
     .map(([, endpoint]) => asText(asObject(endpoint)['Name']));
   return others.length === 0 ? [] : [note(`${few(others)} in its network ${name} will no longer reach it`)];
 }
@@ -164,12 +164,12 @@ async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedV
 /** Only one host at a time can use a volume. */
 async function surveyUsers(
   ctx: Ctx,
-  { deps, parcel }: Pick<Subject, 'deps' | 'parcel'>,
+  { deps, bundle }: Pick<Subject, 'deps' | 'bundle'>,
   { name }: SavedVolume,
 ): Promise<Finding[]> {
   const { records } = deps;
   const users = await deps.containers.volumeUsers(ctx, name);
-  const others = users.filter((user) => !parcel.containers.some((one) => one.name === user));
+  const others = users.filter((user) => !bundle.containers.some((one) => one.name === user));
   if (others.length > 0)
     return [obstacle(`other containers use its volume ${name}: stop ${few(others)} first`)];
   const record = await records.fetch(ctx, name);
@@ -200,7 +200,7 @@ export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): bo
   return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(asText(device)));
 }
 
-function surveyForeignVolume({ parcel, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
+function surveyForeignVolume({ bundle, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
   if (isOnEveryHost(volume)) return [];
   const {
     name,
@@ -210,7 +210,7 @@ function surveyForeignVolume({ parcel, host }: Subject, volume: SavedVolume, isT
   const instead = isThere ? `that of host ${host}` : 'a new one';
   const remedy =
     Driver === 'local'
-      ? `. "docker openebs project import ${parcel.project}" makes named volumes movable`
+      ? `. "docker openebs project import ${bundle.project}" makes named volumes movable`
       : '';
   return [loss(`volume ${shown} of the driver ${asText(Driver)} is not copied: it gets ${instead}${remedy}`)];
 }

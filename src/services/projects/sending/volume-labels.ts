@@ -6,7 +6,7 @@ import { labelsOf } from '../../../lib/container-labels.js';
 import { asObject, type JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { SendingDeps } from './deps.js';
-import type { Parcel } from './parcel.js';
+import type { Bundle } from './bundle.js';
 
 /** A volume, and the request that has created it. */
 interface LabeledVolume {
@@ -30,7 +30,7 @@ export async function introduceVolumes(
   ctx: Ctx,
   deps: SendingDeps,
   node: string,
-  { volumes }: Parcel,
+  { volumes }: Bundle,
 ): Promise<void> {
   const isHere = node === deps.node;
   const engine = isHere ? deps.engine : deps.hosts.engineOf(node);

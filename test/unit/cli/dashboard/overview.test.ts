@@ -19,8 +19,8 @@ it.each([
   ['nearby', { ...saved, lastBackupIn: 'minio' }],
   ['nearby', { ...saved, lastBackupIn: 'box' }],
   ['nearby', { ...saved, lastBackupIn: 'usb', backupRepository: 'cloud' }],
-  ['doubtful', { ...saved, lastBackupIn: 'removed' }],
-  ['doubtful', { ...saved, backupProblems: [{ kind: 'verification failed', text: '' }] }],
+  ['unreliable', { ...saved, lastBackupIn: 'removed' }],
+  ['unreliable', { ...saved, backupProblems: [{ kind: 'verification failed', text: '' }] }],
 ] as const)('the fallback is %s for %j', (fallback, status) => {
   expect(fallbackOf(status, { repositories }, { hostname: 'web1.example.com', address: '10.0.0.1' })).toBe(
     fallback,

@@ -74,7 +74,7 @@ describe('the head of a request', () => {
     );
   });
 
-  it('keeps the wish for an upgrade', () => {
+  it('keeps the request for an upgrade', () => {
     const upgrade = 'POST /exec/1/start HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp';
     expect(headFor(upgrade, null).toString()).toBe(
       'POST /exec/1/start HTTP/1.1\r\nUpgrade: tcp\r\nConnection: Upgrade, close\r\n\r\n',

@@ -11,7 +11,7 @@ import { defaultOptions } from '../../../fakes/volume.js';
 
 const never: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 /** Gives up at once. */
-const impatient: Ctx = { ...never, signal: AbortSignal.abort() };
+const aborted: Ctx = { ...never, signal: AbortSignal.abort() };
 
 const spec = (epoch: number, port = 13_260): DeviceSpec => ({
   ...defaultOptions,
@@ -146,7 +146,7 @@ describe('the initiator', () => {
     host.held = true;
     const device = await host.later.observe(never, 'v1');
     expect([device.isFor(spec(1)), device.isFor(spec(2))]).toEqual([true, false]);
-    expect(await host.later.attach(impatient, spec(1))).toBe('/dev/loop9001');
+    expect(await host.later.attach(aborted, spec(1))).toBe('/dev/loop9001');
     expect(host.calls).toEqual(['ensure', 'ensure']);
   });
 
@@ -161,7 +161,7 @@ describe('the initiator', () => {
     const host = fakeHost();
     await host.access.attach(never, spec(1));
     host.held = true;
-    await expect(host.access.attach(impatient, spec(2))).rejects.toMatchObject({ code: 'in_use' });
+    await expect(host.access.attach(aborted, spec(2))).rejects.toMatchObject({ code: 'in_use' });
     expect(host.calls).toEqual(['ensure']);
   });
 
@@ -169,7 +169,7 @@ describe('the initiator', () => {
     const host = fakeHost();
     await host.access.attach(never, spec(1));
     host.held = true;
-    await expect(host.access.detach(impatient, 'v1')).rejects.toMatchObject({ code: 'in_use' });
+    await expect(host.access.detach(aborted, 'v1')).rejects.toMatchObject({ code: 'in_use' });
     expect(host.calls).toEqual(['ensure']);
   });
 
@@ -177,7 +177,7 @@ describe('the initiator', () => {
     const host = fakeHost();
     await host.access.attach(never, spec(1));
     host.held = true;
-    await host.access.detach(impatient, 'v1', { force: true });
+    await host.access.detach(aborted, 'v1', { force: true });
     expect(host.calls).toEqual(['ensure', 'discard']);
   });
 

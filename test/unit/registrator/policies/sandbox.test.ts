@@ -124,12 +124,12 @@ describe('the sandbox of policies', () => {
   });
 
   it('does not block the calling thread while a policy is stuck', async () => {
-    const patient = new Sandbox({ runMs: 20_000 });
+    const lenient = new Sandbox({ runMs: 20_000 });
     const module = { file: 'p', source: 'export function container() { for (;;); }' };
-    await patient.load(module);
-    const stuck = patient.run(module, 'container', input);
+    await lenient.load(module);
+    const stuck = lenient.run(module, 'container', input);
     // In a blocked thread, this timer would run only after the policy has reached its limit.
-    setTimeout(() => void patient.close(), 100);
+    setTimeout(() => void lenient.close(), 100);
     await expect(stuck).rejects.toThrow('the registrator is stopping');
   });
 
@@ -152,12 +152,12 @@ describe('the sandbox of policies', () => {
 
 describe('a policy that uses much memory', () => {
   // With the default limit for time, the speed of the machine would decide which limit ends the call.
-  const patient = new Sandbox({ runMs: 60_000 });
+  const lenient = new Sandbox({ runMs: 60_000 });
   const call = (body: string) =>
-    patient.run({ file: 'p', source: `export function container(object) { ${body} }` }, 'container', input);
+    lenient.run({ file: 'p', source: `export function container(object) { ${body} }` }, 'container', input);
 
   afterAll(async () => {
-    await patient.close();
+    await lenient.close();
   });
 
   it.each([

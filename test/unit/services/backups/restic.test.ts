@@ -91,13 +91,13 @@ beforeEach(async () => {
         : Promise.resolve(route.output.parse(runsThere)),
   });
   const paths = { cache: '/cache', view: () => '/dev/null/no-cache' };
-  const patience = { retryMs: 0, probeRetryMs: 0, probeMs: 5 };
+  const timeouts = { retryMs: 0, probeRetryMs: 0, probeMs: 5 };
   ({ restic } = buildRestic(ctx, {
     jobs: { run },
     directories,
     link,
     paths,
-    patience,
+    timeouts,
     node: 'own',
     cluster: 'c1',
     hostName: () => 'web1',

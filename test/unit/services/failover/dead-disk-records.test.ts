@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
-import { ReceivedParcels } from '../../../../src/services/failover/parcels.js';
+import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
 import { Protection } from '../../../../src/services/failover/protection/protection.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
@@ -51,7 +51,7 @@ async function openHost() {
     events: new OwnEvents(),
     isSettled: () => true,
     etcdHosts: () => [],
-    parcels: new ReceivedParcels(join(directory, 'standby')),
+    bundles: new ReceivedBundles(join(directory, 'standby')),
     link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: () => 0 }),
     operations: stub<ProtectionDeps['operations']>({ list: () => Promise.resolve([]) }),

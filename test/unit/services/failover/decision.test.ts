@@ -54,7 +54,7 @@ async function takes(diskProblem: string | null = null): Promise<boolean> {
     liveness: stub<TakeoverDeps['liveness']>(host.deps.liveness),
     failoverAfterMs: 30_000,
     events: new OwnEvents(),
-    parcels: stub<TakeoverDeps['parcels']>({ find: () => Promise.resolve(null) }),
+    bundles: stub<TakeoverDeps['bundles']>({ find: () => Promise.resolve(null) }),
   });
   await decide(ctx, deps, known);
   return (await failovers.fetch(ctx, NAME))?.node === 'one';

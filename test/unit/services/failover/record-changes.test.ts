@@ -39,13 +39,13 @@ describe('what the host of a project records', () => {
     expect(seenBy('one', { running: [], isInterrupted: true })).toBe(record);
   });
 
-  it('lets no older parcel start after a container was replaced', () => {
+  it('lets no older bundle start after a container was replaced', () => {
     const after = seenBy('one', { containers: ['1', '3'] });
     expect(after).toMatchObject({ standby: 'two', version: null });
     expect(withCover(after, presence, cover, 'one')).toBe(after);
   });
 
-  it('keeps the parcel valid for the containers that a takeover has made of it', () => {
+  it('keeps the bundle valid for the containers that a takeover has made of it', () => {
     expect(seenBy('three', { containers: ['3', '4'] }, { ...record, node: 'three' })).toMatchObject(cover);
   });
 

@@ -33,7 +33,7 @@ const [LARGE, SOCKET] = ['more than 1 MiB', 'a socket'];
 class Host {
   readonly engine = new FakeProjectEngine();
   readonly files = new Map<string, string>();
-  readonly parcels: string[] = [];
+  readonly bundles: string[] = [];
   info: JsonObject = { NCPU: 4, Runtimes: { runc: {} }, Plugins: { Log: ['local'] } };
   former: Record<string, string> = {};
   mounted: string[] = [];
@@ -74,10 +74,10 @@ function filesOf(own: string): ProtectionDeps['hosts'] {
 const link = stub<ProtectionDeps['link']>({
   request: async (caller, node, route, input) => {
     const obstacles = await obstaclesTo(caller, depsOf(node), checkRoute.input.parse(input));
-    return route.output.parse({ obstacles, isInDoubt: false, missingDirectories: [], versions: [] });
+    return route.output.parse({ obstacles, isInconclusive: false, missingDirectories: [], versions: [] });
   },
   stream: async (_ctx, node, _route, { body }) => {
-    hosts[node]!.parcels.push(await text(body));
+    hosts[node]!.bundles.push(await text(body));
     return Readable.from([]);
   },
 });
@@ -94,7 +94,7 @@ function depsOf(node: string): ProtectionDeps {
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
     scheduling: stub<ProtectionDeps['scheduling']>({}),
-    parcels: stub<ProtectionDeps['parcels']>({ formerFiles: () => Promise.resolve(hosts[node]!.former) }),
+    bundles: stub<ProtectionDeps['bundles']>({ formerFiles: () => Promise.resolve(hosts[node]!.former) }),
     failovers: stub<ProtectionDeps['failovers']>({ all: () => [] }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
     records: stub<ProtectionDeps['records']>({
@@ -143,7 +143,7 @@ beforeEach(() => {
 describe('the choice of a standby', () => {
   it('sends the secrets only to the host that it chooses, and keeps that host', async () => {
     expect(await coverOf({}, { standby: 'two' })).toMatchObject({ standby: 'two', problems: [] });
-    expect([two.parcels, three.parcels]).toEqual([[expect.stringContaining('PASSWORD=secret')], []]);
+    expect([two.bundles, three.bundles]).toEqual([[expect.stringContaining('PASSWORD=secret')], []]);
   });
 
   it('replaces a standby that is unavailable, or keeps it if no other host fits', async () => {
@@ -217,7 +217,7 @@ describe('the choice of a standby', () => {
     one.engine.volumes.set('share', { Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
     one.files.set('/srv/media', LARGE).set('/srv/socket', SOCKET);
     const { standby, problems } = await coverOf(settings);
-    expect([standby, problems[0], two.parcels, three.parcels]).toEqual([
+    expect([standby, problems[0], two.bundles, three.bundles]).toEqual([
       null,
       expect.stringContaining(problem),
       [],
@@ -241,7 +241,7 @@ describe('the choice of a standby', () => {
       files.set('/etc/passwd', node).set('/run/docker.sock', SOCKET).set('/srv/media', LARGE);
     const Binds = ['/etc/passwd:/etc/passwd:ro', '/run/docker.sock:/docker.sock', '/srv/media:/media:ro'];
     expect(await coverOf({ Binds, Runtime: 'runc' })).toMatchObject({ standby: 'three', problems: [] });
-    expect(JSON.parse(three.parcels[0]!)).toMatchObject({ files: [] });
+    expect(JSON.parse(three.bundles[0]!)).toMatchObject({ files: [] });
   });
 });
 

@@ -8,7 +8,7 @@ import { decodeStateBackup, encodeStateBackup } from '../../../../src/cluster/st
 import type { EngineInfo } from '../../../../src/docker/about-engine.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
-import { ReceivedParcels } from '../../../../src/services/failover/parcels.js';
+import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { MOST_TRIES } from '../../../../src/services/failover/takeover/arrivals.js';
 import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
@@ -60,7 +60,7 @@ function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['reco
 class Host {
   readonly node: string;
   readonly engine = new FakeProjectEngine();
-  readonly parcels: ReceivedParcels;
+  readonly bundles: ReceivedBundles;
   list: HoldList | null = null;
   /** For how long its disk has failed. */
   diskFailingMs = 0;
@@ -72,12 +72,12 @@ class Host {
 
   constructor(node: string) {
     this.node = node;
-    this.parcels = new ReceivedParcels(join(directory, node));
+    this.bundles = new ReceivedBundles(join(directory, node));
     this.engine.images.set('image', {});
   }
 
   async boot(more: Partial<TakeoverDeps> = {}): Promise<void> {
-    const { engine, node, parcels } = this;
+    const { engine, node, bundles } = this;
     const run = String(++this.#boots);
     const prefixes = [keys.failovers, keys.failoverPauses, keys.projectEvictions];
     const cache = await openRecordCache({
@@ -94,7 +94,7 @@ class Host {
       engine,
       liveness,
       node,
-      parcels,
+      bundles,
       state,
       events: new OwnEvents(),
       duplicate: { host: null, isChecked: true },
@@ -154,8 +154,8 @@ async function protect(
   const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
   const source = { directory: '', files: [], envFiles: [] };
   const deployment = { source, files: [], services: null, volumes: [], images: [] };
-  const parcel = { project: name, containers, networks: [], volumes: [], deployment };
-  await two.parcels.save({ name, version: VERSION, parcel, tags: [], files: [] });
+  const bundle = { project: name, containers, networks: [], volumes: [], deployment };
+  await two.bundles.save({ name, version: VERSION, bundle, tags: [], files: [] });
   const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
   const observed = { node: 'one', containers: containers.map(({ id }) => id) };
   const lists = { observed, problems: [], volumes: ['data'], namesakes: [] };
@@ -230,9 +230,9 @@ describe('the decision', () => {
     expect((await record()).node).toBe('one');
   });
 
-  it('is not made by a standby that has lost the parcel', async () => {
+  it('is not made by a standby that has lost the bundle', async () => {
     await protect('web');
-    await two.parcels.delete({ name: 'container.web', version: VERSION });
+    await two.bundles.delete({ name: 'container.web', version: VERSION });
     await one.fail();
     await quiet();
     expect((await record()).node).toBe('one');
@@ -486,9 +486,9 @@ describe('the new host', () => {
     await two.fail();
     await two.start({ hosts, syncOnHost: () => Promise.resolve() });
     await protect('web');
-    const parcel = await two.parcels.get({ name: 'container.web', version: VERSION });
-    await two.parcels.save({
-      ...parcel,
+    const bundle = await two.bundles.get({ name: 'container.web', version: VERSION });
+    await two.bundles.save({
+      ...bundle,
       files: [{ path: '/srv/.env', base64: fileWith('wrong').toString('base64') }],
     });
     const starts = failStarts(two, 'wrong configuration');

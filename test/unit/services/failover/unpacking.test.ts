@@ -3,12 +3,12 @@ import { basename, dirname } from 'node:path';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
-import type { StandbyParcel } from '../../../../src/services/failover/parcels.js';
+import type { StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
 import { asText } from '../../../../src/lib/json.js';
 import { readTar, writeTar } from '../../../../src/lib/tar.js';
 import { startContainers } from '../../../../src/services/projects/lifecycle.js';
-import { type Parcel, unpackProject } from '../../../../src/services/projects/sending/parcel.js';
+import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
 import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { FakeProjectEngine } from '../../../fakes/project-engine.js';
@@ -18,7 +18,7 @@ import { stub } from '../../../support/stub.js';
 const VERSION = '0123456789abcdef';
 
 let engine: FakeProjectEngine;
-let received: Map<string, StandbyParcel>;
+let received: Map<string, StandbyBundle>;
 /** Path -> content. */
 let files: Map<string, string>;
 let written: string[];
@@ -51,10 +51,10 @@ beforeEach(() => {
       all: () => records,
       get: (name) => records.find((one) => one.name === name) ?? null,
     }),
-    parcels: stub<FailoverDeps['parcels']>({
+    bundles: stub<FailoverDeps['bundles']>({
       find: ({ name }) => Promise.resolve(received.get(name) ?? null),
       get: ({ name }) => Promise.resolve(received.get(name)!),
-      save: (parcel) => Promise.resolve(void received.set(parcel.name, parcel)),
+      save: (bundle) => Promise.resolve(void received.set(bundle.name, bundle)),
       formerFiles: () => Promise.resolve({}),
     }),
     hosts: stub<FailoverDeps['hosts']>({
@@ -75,7 +75,7 @@ function archiveOf(path: string, contents: Readonly<Record<string, string>>): Bu
 }
 
 /** One container in the network `proxy`, whose image had the tag `app:latest`. */
-function parcelOf(name: string, imageId = 'new', volumes: Parcel['volumes'] = []): Parcel {
+function bundleOf(name: string, imageId = 'new', volumes: Bundle['volumes'] = []): Bundle {
   const spec = { HostConfig: { NetworkMode: 'proxy' }, NetworkingConfig: { EndpointsConfig: { proxy: {} } } };
   const image = { id: imageId, reference: 'app:latest' };
   const container = { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
@@ -85,10 +85,10 @@ function parcelOf(name: string, imageId = 'new', volumes: Parcel['volumes'] = []
   return { project: name, containers: [container], networks, volumes, deployment };
 }
 
-async function failOver(parcel: Parcel, archives: Readonly<Record<string, Buffer>> = {}): Promise<void> {
-  const { project: name } = parcel;
+async function failOver(bundle: Bundle, archives: Readonly<Record<string, Buffer>> = {}): Promise<void> {
+  const { project: name } = bundle;
   const sent = Object.entries(archives).map(([path, one]) => ({ path, base64: one.toString('base64') }));
-  if (!received.has(name)) received.set(name, { name, version: VERSION, parcel, tags: [], files: sent });
+  if (!received.has(name)) received.set(name, { name, version: VERSION, bundle, tags: [], files: sent });
   await startContainers(
     ctx,
     engine,
@@ -109,7 +109,7 @@ async function addProxy(user?: string): Promise<string> {
 
 describe('a shared network', () => {
   it('is created once', async () => {
-    await Promise.all(['a', 'b', 'c', 'd'].map((name) => failOver(parcelOf(name))));
+    await Promise.all(['a', 'b', 'c', 'd'].map((name) => failOver(bundleOf(name))));
     expect(engine.changes.filter((change) => change.endsWith(' proxy'))).toEqual(['create proxy']);
   });
 
@@ -122,24 +122,24 @@ describe('a shared network', () => {
         if (refuses) throw new AppError('conflict', 'it exists');
         await create(...request);
       });
-      await failOver(parcelOf('a'));
+      await failOver(bundleOf('a'));
       expect(networkIds()).toHaveLength(1);
       expect(engine.changes.includes('remove proxy')).toBe(!refuses);
     },
   );
 
-  it.each([failOver, (parcel: Parcel) => unpackProject(ctx, engine, parcel)])(
+  it.each([failOver, (bundle: Bundle) => unpackProject(ctx, engine, bundle)])(
     'loses the duplicates that no container uses, in a failover and in a move',
     async (arrive) => {
       const [, used] = [await addProxy(), await addProxy('user'), await addProxy()];
-      await arrive(parcelOf('a'));
+      await arrive(bundleOf('a'));
       expect(networkIds()).toEqual([used]);
     },
   );
 
   it('keeps the duplicates that containers use, and names the remedy', async () => {
     const ids = [await addProxy('user'), await addProxy('other')];
-    await expect(failOver(parcelOf('a'))).rejects.toThrow('several networks with the name proxy: connect');
+    await expect(failOver(bundleOf('a'))).rejects.toThrow('several networks with the name proxy: connect');
     expect(networkIds()).toEqual(ids);
   });
 });
@@ -156,16 +156,16 @@ it('creates the networks with fixed addresses first, of the projects that arrive
   for (const [name, place] of Object.entries(places)) {
     records.push(stub<FailoverRecord>({ name, version: VERSION, running: [name], ...place }));
     if (name === 'a') continue;
-    const plain = parcelOf(name);
+    const plain = bundleOf(name);
     const EndpointsConfig = { [name]: { IPAMConfig: { IPv4Address: '172.18.0.10' } } };
     const containers = plain.containers.map((one) => ({
       ...one,
       spec: { NetworkingConfig: { EndpointsConfig } },
     }));
-    const parcel = { ...plain, containers, networks: [{ id: name, name, spec: {} }] };
-    received.set(name, { name, version: VERSION, parcel, tags: [], files: [] });
+    const bundle = { ...plain, containers, networks: [{ id: name, name, spec: {} }] };
+    received.set(name, { name, version: VERSION, bundle, tags: [], files: [] });
   }
-  await failOver(parcelOf('a'));
+  await failOver(bundleOf('a'));
   expect([...engine.networks.keys()]).toEqual(['decided', 'next', 'proxy']);
 });
 
@@ -174,19 +174,19 @@ describe('a shared tag', () => {
     ['old', 'new'],
     ['new', 'old'],
   ])('gives each project its own image, and ends at the newer one: %s, %s', async (...ids) => {
-    await Promise.all(ids.map((id) => failOver(parcelOf(`uses-${id}`, id))));
+    await Promise.all(ids.map((id) => failOver(bundleOf(`uses-${id}`, id))));
     expect(ids.map((id) => engine.containers.get(`uses-${id}`)?.imageId)).toEqual(ids);
     expect(engine.tags.get('app:latest')).toBe('new');
   });
 
-  it.each([failOver, (parcel: Parcel) => unpackProject(ctx, engine, parcel)])(
+  it.each([failOver, (bundle: Bundle) => unpackProject(ctx, engine, bundle)])(
     'does not change the image of a container if somebody takes it at the last moment',
     async (arrive) => {
       await addProxy();
       engine.onChange = (change) => {
         if (change === 'create a') engine.tags.set('app:latest', 'new');
       };
-      await arrive(parcelOf('a', 'old'));
+      await arrive(bundleOf('a', 'old'));
       expect([engine.containers.get('a')?.imageId, engine.tags.get('app:latest')]).toEqual(['old', 'new']);
     },
   );
@@ -199,36 +199,36 @@ describe('shared files', () => {
   const file = { '/srv/conf/one': archiveOf('/srv/conf/one', one) };
 
   it('are written once', async () => {
-    await Promise.all(['a', 'b'].map((name) => failOver(parcelOf(name), file)));
+    await Promise.all(['a', 'b'].map((name) => failOver(bundleOf(name), file)));
     expect(written).toEqual(['/srv/conf/one']);
   });
 
   it('are complete if another project has created their directory, but a user can delete one afterwards', async () => {
-    await failOver(parcelOf('a'), file);
-    await failOver(parcelOf('b'), directory);
+    await failOver(bundleOf('a'), file);
+    await failOver(bundleOf('b'), directory);
     expect(Object.fromEntries(files)).toEqual(both);
     files.delete('/srv/conf/two');
-    await failOver(parcelOf('b'));
+    await failOver(bundleOf('b'));
     expect(Object.fromEntries(files)).toEqual(one);
   });
 
   it('do not replace a different file of this host', async () => {
     files.set('/srv/conf/one', 'own');
-    await failOver(parcelOf('b'), directory);
+    await failOver(bundleOf('b'), directory);
     expect(written).toEqual([]);
   });
 });
 
 describe('a volume that the engine knows without labels', () => {
   const Labels = { 'com.docker.compose.project': 'a' };
-  const parcel = parcelOf('a', 'new', [{ name: 'data', id: 'id', isMounted: true, spec: { Labels } }]);
+  const bundle = bundleOf('a', 'new', [{ name: 'data', id: 'id', isMounted: true, spec: { Labels } }]);
 
   beforeEach(() => engine.create(ctx, 'volumes', 'data', {}));
 
   it('gets them, once', async () => {
     const denials = vi.spyOn(deps, 'denyVolumeOnce');
-    await failOver(parcel);
-    await failOver(parcel);
+    await failOver(bundle);
+    await failOver(bundle);
     expect(engine.volumes.get('data')).toMatchObject({ Labels });
     expect(denials).toHaveBeenCalledOnce();
   });
@@ -237,7 +237,7 @@ describe('a volume that the engine knows without labels', () => {
     vi.spyOn(deps.containers, 'volumeUsers').mockImplementation((_ctx, _name, which) =>
       Promise.resolve(which === 'all' ? ['stopped'] : []),
     );
-    await failOver(parcel);
+    await failOver(bundle);
     expect(engine.volumes.get('data')).toEqual({ Name: 'data' });
   });
 });

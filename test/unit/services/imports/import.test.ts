@@ -68,8 +68,8 @@ async function expectImported(host: ImportHost, db = 'db'): Promise<void> {
     [directoryOf('shop_db-original')]: db,
     [directoryOf('shop_files-original')]: 'files',
   });
-  const { filling, reservation } = (await host.read('shop_db'))!;
-  expect([filling, reservation]).toEqual([undefined, undefined]);
+  const { populating, reservation } = (await host.read('shop_db'))!;
+  expect([populating, reservation]).toEqual([undefined, undefined]);
   expectContainers(host, []);
 }
 
@@ -206,7 +206,7 @@ it('syncs the removal of the local volumes before containers can use the new one
   after(host, 'syncVolumes', 1, async () => {
     seen = {
       hasLocal: host.engine.volumes.has('shop_files'),
-      isClosed: 'filling' in (await host.read('shop_db'))!,
+      isClosed: 'populating' in (await host.read('shop_db'))!,
     };
   });
   await end(host, importShop(host));
@@ -286,14 +286,14 @@ async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {
 }
 
 it.each<FailPoint>([
-  'after filling has created its volume',
+  'after populating has created its volume',
   'after import: copying the files',
   'after project has stopped a container',
   'after import has created a volume for the original',
   'after import has set the original aside',
   'after import has removed a container',
   'after import has removed the local volume',
-  'before filling opens its volume',
+  'before populating opens its volume',
   'after import: replacing the volumes',
   'after project has created a container',
   'after project has started a container',
@@ -304,7 +304,7 @@ it.each<FailPoint>([
   await expectImported(host);
 });
 
-it.each<FailPoint>(['after import has put the original back', 'after filling was undone'])(
+it.each<FailPoint>(['after import has put the original back', 'after populating was undone'])(
   'undoes a failure after a crash %s',
   async (point) => {
     const host = await start();

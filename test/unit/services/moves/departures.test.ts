@@ -16,7 +16,7 @@ const departure: Departure = {
   from: { node: 'one', pool: 'default' },
   to: { node: 'two', pool: 'default' },
   progress: () => undefined,
-  patienceMs: 60_000,
+  timeoutMs: 60_000,
 };
 const reservation: Reservation = { operation: 'move', kind: 'move', node: 'one', hold: 'exclusive' };
 const held = volumeIs({ reservation });

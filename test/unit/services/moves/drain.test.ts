@@ -149,10 +149,10 @@ it('ends if the new host of a volume was removed before it had accepted the data
   const { id } = await cluster.beginMove({}, 'one');
   await cluster.plugin('two').died;
   const { operations, deps } = cluster.plugin('one');
-  const patience = { timeout: 20_000, interval: 5 };
-  await vi.waitUntil(async () => (await operations.get(ctx, id)).node === 'two', patience);
+  const polling = { timeout: 20_000, interval: 5 };
+  await vi.waitUntil(async () => (await operations.get(ctx, id)).node === 'two', polling);
   await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('two') }] });
-  await vi.waitUntil(() => !deps.records.isOfCluster('two'), patience);
+  await vi.waitUntil(() => !deps.records.isOfCluster('two'), polling);
   expect((await cluster.drain(false)).error).toContain('db: its move was canceled');
 });
 

@@ -11,7 +11,7 @@ import { MoveCluster } from '../../../fakes/move-cluster.js';
 import type { Node } from '../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 const MOVED = ['two: data', 'two: target'];
 const STAYED = ['one: data', 'one: target'];
 
@@ -44,7 +44,7 @@ async function untilOnlyOn(node: Node): Promise<void> {
     const volume = await cluster.read('db');
     expect([volume?.replicas, volume?.reservation]).toMatchObject([[{ node, state: 'ready' }], undefined]);
     expect(cluster.partsOf(id)).toEqual(node === 'one' ? STAYED : MOVED);
-  }, PATIENCE);
+  }, POLLING);
 }
 
 function removeNode(node: Node): Promise<unknown> {
@@ -189,7 +189,7 @@ it('returns if the new pool keeps failing', async () => {
 it('cannot be removed while the old host, which is away, has the only copy', async () => {
   const move = await moveUntil('two', 'before acceptReplica');
   const { operations } = cluster.plugin('one');
-  await vi.waitUntil(async () => (await operations.get(ctx, move.id)).node === 'two', PATIENCE);
+  await vi.waitUntil(async () => (await operations.get(ctx, move.id)).node === 'two', POLLING);
   lose('one');
   cluster.worldOf('two').incoming.clear();
   await restart('two');
@@ -207,7 +207,7 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   const { moveMarks } = cluster.hosts.one.plane.store;
   const marks = vi.spyOn(moveMarks, 'list').mockResolvedValue([]);
   await restart('one');
-  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), PATIENCE);
+  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   lose('two');
   marks.mockRestore();
   const { deps } = cluster.plugin('one');
@@ -217,7 +217,7 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   await cluster.tidy('one');
   expect([cluster.partsOf(id), await report()]).toEqual([['one: marked', ...MOVED], []]);
   await removeNode('two');
-  await vi.waitUntil(() => !deps.records.isOfCluster('two'), PATIENCE);
+  await vi.waitUntil(() => !deps.records.isOfCluster('two'), POLLING);
   cluster.away.clear();
   await cluster.tidy('one');
   expect((await report()).map(({ what }) => what)).toEqual([
@@ -229,12 +229,12 @@ it('keeps the old data while the new host reports that it has lost the volume', 
   await moveUntil('one', 'before move record');
   const marks = vi.spyOn(cluster.hosts.one.plane.store.moveMarks, 'list').mockResolvedValue([]);
   await restart('one');
-  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), PATIENCE);
+  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   const report = vi
     .spyOn(cluster.plugin('one').deps.records, 'reportedProblem')
     .mockResolvedValue({ node: 'two', problem: 'disk.img is missing', isLost: true });
   marks.mockRestore();
-  await vi.waitUntil(async () => (await cluster.read('db'))?.replicas[0].state === 'ready', PATIENCE);
+  await vi.waitUntil(async () => (await cluster.read('db'))?.replicas[0].state === 'ready', POLLING);
   await cluster.tidy('one');
   expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
   report.mockRestore();
@@ -268,7 +268,7 @@ it('stays if the new host is removed between the mark and the switch', async () 
 it('is taken back if the new host is removed before it has accepted the data, and that host cannot claim it later', async () => {
   await moveUntil('two', 'before arrival record');
   await removeNode('two');
-  await vi.waitUntil(() => !cluster.plugin('one').deps.records.isOfCluster('two'), PATIENCE);
+  await vi.waitUntil(() => !cluster.plugin('one').deps.records.isOfCluster('two'), POLLING);
   await cluster.tidy('one');
   await cluster.run('one', 'app', 'db');
   expect(await cluster.contentOf('db')).toBe('first');
@@ -280,7 +280,7 @@ it('can be used if the old host is lost right after the switch, which deletes it
   const move = await moveUntil('one', 'after move: switching to the new place');
   await vi.waitFor(() => {
     expect(cluster.plugin('two').deps.records.volume('db')?.reservation?.hold).toBe('none');
-  }, PATIENCE);
+  }, POLLING);
   await cluster.run('two', 'app', 'db');
   expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
   await restart('one');
@@ -337,7 +337,7 @@ it('removes the mark if older records forget a move whose data nobody has accept
 it('serves no marked data with older records while the new host, which has later writes, is unavailable', async () => {
   const restore = await cluster.saveRecords();
   await moveUntil('one', 'after move: switching to the new place');
-  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), PATIENCE);
+  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   await cluster.write('db', 'second');
   cluster.plugin('two').die();
   await restore();

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { relieveLostHosts } from '../../../../src/operations/lost-hosts.js';
-import { rejectUnlessRoom } from '../../../../src/services/snapshots/filling/space.js';
+import { rejectUnlessRoom } from '../../../../src/services/snapshots/populating/space.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
 import { SharedMoveCluster } from '../../../fakes/shared-move-cluster.js';
@@ -11,7 +11,7 @@ import { SHARED_POOL } from '../../../fakes/shared-pool.js';
 import { type Node, NODES } from '../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
-const PATIENCE = { timeout: 10_000, interval: 5 };
+const POLLING = { timeout: 10_000, interval: 5 };
 const INTO = { node: undefined, pool: SHARED_POOL };
 const OUT = { node: 'one', pool: 'default' };
 
@@ -37,13 +37,13 @@ async function untilOnlyIn(pool: string): Promise<void> {
     const parts = cluster.partsOf(id).filter((part) => !part.includes('@'));
     expect(parts).toEqual(isShared ? ['shared: data'] : ['one: data', 'one: target']);
     expect(await cluster.idKeysOf(id)).toEqual([isShared ? 'shared-volumes' : 'targets']);
-  }, PATIENCE);
+  }, POLLING);
 }
 
 async function removeNode(node: Node, other: Node): Promise<void> {
   await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node(node) }] });
   await cluster.on(other, ({ operations }) => operations.endAllOf(ctx, node));
-  await vi.waitUntil(() => !cluster.plugin(other).deps.records.isOfCluster(node), PATIENCE);
+  await vi.waitUntil(() => !cluster.plugin(other).deps.records.isOfCluster(node), POLLING);
 }
 
 function relieve(node: Node): Promise<string[]> {
@@ -128,7 +128,7 @@ describe.each([
     await vi.waitFor(async () => {
       await cluster.tidy('one');
       expect((await cluster.read('db'))?.replicas).toMatchObject([{ pool: request.pool }]);
-    }, PATIENCE);
+    }, POLLING);
     await untilOnlyIn(request.pool);
     expect(await cluster.contentOf('db')).toBe('second');
   });
@@ -182,7 +182,7 @@ it('lets another host accept a volume in the pool if its old host is lost after 
   await cluster.beginMove(INTO);
   await cluster.plugin('one').died;
   cluster.away.add('one');
-  await vi.waitUntil(async () => (await relieve('two')).length > 0, PATIENCE);
+  await vi.waitUntil(async () => (await relieve('two')).length > 0, POLLING);
   await cluster.on('two', ({ upkeep }) => upkeep.reconcile(ctx));
   await cluster.run('two', 'app', 'db');
   expect(await cluster.contentOf('db')).toBe('first');
@@ -224,7 +224,7 @@ it('lets a lost host clean up its canceled operation when it returns, and contro
   ]);
 });
 
-it('refuses a filling whose files do not fit beside the snapshot of the former ones', async () => {
+it('refuses to populate a volume with files that do not fit beside the snapshot of the former ones', async () => {
   await create(SHARED_POOL);
   const { deps } = cluster.plugin('one');
   const store = { ...deps.store, allocatedBytes: () => Promise.resolve(2 ** 41) };

@@ -23,7 +23,7 @@ const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
 const web = { image: 'web:1', binds: ['files:/files', '/srv/shop/web.conf:/web.conf:ro'], dependsOn: 'db' };
 const file: ComposeFile = { db, web };
 const BOTH = ['shop-db', 'shop-web'];
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 const EXITED = { State: { Running: false, ExitCode: 3 } };
 
 let cluster: ProjectCluster;
@@ -104,7 +104,7 @@ function holdPass(held: 'first' | 'last'): Promise<() => void> {
 
 function untilSaid({ operation }: BegunMove, field: 'error' | 'remark', text: string): Promise<boolean> {
   const { operations } = cluster.one.process;
-  return vi.waitUntil(async () => (await operations.get(ctx, operation!))[field].includes(text), PATIENCE);
+  return vi.waitUntil(async () => (await operations.get(ctx, operation!))[field].includes(text), POLLING);
 }
 
 /** Does what `docker system prune` does to a stopped project. */

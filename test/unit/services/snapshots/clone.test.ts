@@ -8,7 +8,7 @@ import { UndoCluster } from '../../../fakes/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const GIB = 2 ** 30;
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 
 /** `db` has the content `new`, and `old` in its snapshot `first`. */
 async function start(options: Record<string, string> = {}): Promise<UndoCluster> {
@@ -191,7 +191,7 @@ it.each(['purged', 'canceled'])(
     await cluster.ended(operation);
     await cluster.on('one', ({ upkeep }) => upkeep.reconcile(ctx));
     const remedy = /cannot copy db: .*"docker volume rm copy"/;
-    await expect.poll(async () => (await statusOf(cluster)).error, PATIENCE).toMatch(remedy);
+    await expect.poll(async () => (await statusOf(cluster)).error, POLLING).toMatch(remedy);
     await expect(cluster.run('one', 'app', 'copy')).rejects.toThrow(remedy);
     expect(cluster.world.backing.has((await cluster.read('copy'))!.id)).toBe(false);
     await remove(cluster, 'copy', false);
@@ -228,7 +228,7 @@ it.each<FailPoint>([
   await creating;
   await vi.waitUntil(
     async () => (await cluster.operations()).every(({ state }) => state !== 'running'),
-    PATIENCE,
+    POLLING,
   );
   expect([await cluster.contentOf('copy'), await cluster.snapshotsOf('db')]).toEqual(['new', ['first']]);
   expect(await lastClone(cluster)).toMatchObject({ state: 'succeeded' });

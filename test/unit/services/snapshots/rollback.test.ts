@@ -13,7 +13,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
 const GIB = 2 ** 30;
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 
 /** Both volumes have the content `new`, and `old` in their snapshot `first`. */
 async function start(): Promise<UndoCluster> {
@@ -219,9 +219,9 @@ it('starts the containers when the host of the operation is lost and removed', a
   await cluster.plugin('one').died;
   expect(cluster.running()).toEqual([]);
   await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('one') }] });
-  await vi.waitUntil(() => !cluster.plugin('two').deps.records.isOfCluster('one'), PATIENCE);
+  await vi.waitUntil(() => !cluster.plugin('two').deps.records.isOfCluster('one'), POLLING);
   await cluster.on('two', ({ operations }) => operations.cancel(ctx, operation.id));
-  await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app']);
+  await expect.poll(() => cluster.running(), POLLING).toEqual(['app']);
 });
 
 it('reports a container that does not start, and retries only if a volume was the cause', async () => {
@@ -243,7 +243,7 @@ it('reports a container that does not start, and retries only if a volume was th
   expect(error).toMatch(
     /^the data is rolled back.*db@kept.*container app does not run.*retries.*"docker start broken"$/,
   );
-  await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app']);
+  await expect.poll(() => cluster.running(), POLLING).toEqual(['app']);
   expect(cluster.actions.filter((action) => action === 'start broken')).toHaveLength(1);
 });
 
@@ -351,7 +351,7 @@ it.each<[Node, FailPoint]>([
     const operation = await begin(cluster, { volumes: ['db', 'files'] });
     await cluster.restart(node);
     await cluster.ended(operation);
-    await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app', 'web']);
+    await expect.poll(() => cluster.running(), POLLING).toEqual(['app', 'web']);
     expect(await contents(cluster)).toEqual(['old', 'old']);
     for (const name of ['db', 'files']) {
       const { id, replicas } = (await cluster.read(name))!;

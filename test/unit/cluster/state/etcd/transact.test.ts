@@ -49,7 +49,7 @@ class ScriptedClient extends EtcdClient {
   }
 }
 
-describe('a transaction in doubt', () => {
+describe('a transaction with an unknown outcome', () => {
   it('succeeds if the first attempt arrived just before the retry', async () => {
     const client = new ScriptedClient([
       lost,

@@ -36,15 +36,15 @@ it('removes a shared key without owners as soon as all wanted keys are known', a
 
 it('removes a key that is unwanted, even if its source is unknown at that moment', async () => {
   const state = createMemoryState();
-  const wish = { value: 'v', merge: 'min', overwrite: false, source: 'test' } as const;
+  const claim = { value: 'v', merge: 'min', overwrite: false, source: 'test' } as const;
   const before = new EtcdBackend({ state, owner: 'one', log });
-  before.want('/reg/before', wish);
+  before.want('/reg/before', claim);
   before.complete();
   await before.settled();
   await before.close('hand-over');
 
   const backend = new EtcdBackend({ state, owner: 'one', log });
-  backend.want('/reg/goes', wish);
+  backend.want('/reg/goes', claim);
   backend.complete(() => true);
   await backend.settled();
   backend.want('/reg/goes', null);

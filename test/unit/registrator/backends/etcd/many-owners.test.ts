@@ -48,7 +48,7 @@ it.each(['min', 'first', 'union'] as const)(
   `a key with ${String(OWNERS)} owners changes with the value of each owner, and is removed with the last owner: %s`,
   async (merge) => {
     const state = createMemoryState();
-    const wish = (value: string) => ({ value, merge, overwrite: false, source: 'test' });
+    const claim = (value: string) => ({ value, merge, overwrite: false, source: 'test' });
     let failures = 0;
     const open = (index: number) =>
       new EtcdBackend({
@@ -60,7 +60,7 @@ it.each(['min', 'first', 'union'] as const)(
       });
     const wanting = async (index: number, wanted: string) => {
       const backend = open(index);
-      backend.want(key, wish(wanted));
+      backend.want(key, claim(wanted));
       backend.complete();
       await backend.settled();
       return backend;

@@ -10,7 +10,7 @@ import { eventually } from '../../../../support/eventually.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const wish = (value: string) => ({ value, merge: 'min', overwrite: false, source: 'test' }) as const;
+const claim = (value: string) => ({ value, merge: 'min', overwrite: false, source: 'test' }) as const;
 const full = new AppError('no_space', 'full for a test');
 
 let memory: State;
@@ -61,8 +61,8 @@ function start(owner: string, retryMinMs = 1): RegistryBackend {
 }
 
 /** Sets all wanted values and waits until they are written. */
-async function wants(backend: RegistryBackend, wishes: Record<string, string>): Promise<void> {
-  for (const [key, value] of Object.entries(wishes)) backend.want(key, wish(value));
+async function wants(backend: RegistryBackend, values: Record<string, string>): Promise<void> {
+  for (const [key, value] of Object.entries(values)) backend.want(key, claim(value));
   backend.complete();
   await backend.settled();
 }
@@ -80,7 +80,7 @@ describe('a store without space', () => {
     expect(await valueOf('/reg/goes')).toBe('a');
 
     isFull = true;
-    backend.want('/reg/comes', wish('b'));
+    backend.want('/reg/comes', claim('b'));
     backend.want('/reg/goes', null);
     await becomes('/reg/goes', undefined);
     expect(await valueOf('/reg/comes')).toBeUndefined();
@@ -100,7 +100,7 @@ describe('a store without space', () => {
 
       [isFull, hasLeases] = [true, has];
       const after = start('one');
-      for (const key of ['/reg/comes', '/reg/stays']) after.want(key, wish('b'));
+      for (const key of ['/reg/comes', '/reg/stays']) after.want(key, claim('b'));
       after.complete();
       await becomes('/reg/goes', undefined);
       expect(await valueOf('/reg/stays')).toBe('b');
@@ -130,7 +130,7 @@ describe('a store without space', () => {
   it('gets few requests for leases, even if many keys need one', async () => {
     [isFull, hasLeases] = [true, false];
     const backend = start('one', 10_000);
-    for (let index = 0; index < 100; index += 1) backend.want(`/reg/${String(index)}`, wish('a'));
+    for (let index = 0; index < 100; index += 1) backend.want(`/reg/${String(index)}`, claim('a'));
     backend.complete();
     await eventually(() => {
       expect(backend.stats().failures).toBeGreaterThan(0);

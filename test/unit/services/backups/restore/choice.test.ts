@@ -90,7 +90,7 @@ describe('a volume that was restored elsewhere', () => {
   const original = (at: number) => backup('db', at, { source: 'first' });
   const copy = (at: number) => backup('db', at, { source: 'copy' });
 
-  it('is in doubt if the original has gone on, or is still there', () => {
+  it('is ambiguous if the original has gone on, or is still there', () => {
     const both = [original(1), copy(2), original(3), copy(4)];
     expect(() => choose(both, { volume: 'db' })).toThrow(/--id 03a.*\n.*--id 04a/);
     expect(() => choose([original(1), copy(2)], { volume: 'db' }, 'first')).toThrow('test copy');

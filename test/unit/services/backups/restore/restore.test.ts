@@ -26,7 +26,7 @@ import { DISK_BYTES } from '../../../../fakes/store.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
-const PATIENCE = { timeout: 20_000, interval: 5 };
+const POLLING = { timeout: 20_000, interval: 5 };
 
 function temporaryDirectory(): string {
   const directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restore-')));
@@ -119,7 +119,7 @@ describe('a volume that is missing', () => {
     );
     await vi.waitFor(async () => {
       expect(await findings()).toEqual([]);
-    }, PATIENCE);
+    }, POLLING);
   });
 
   it('names the size that its files need, and takes that size', async () => {
@@ -265,12 +265,12 @@ describe('a volume that exists', () => {
     const cluster = await startWithVolume();
     const release = holdDownloads(cluster);
     const first = cluster.restore('db');
-    await vi.waitUntil(() => downloads(cluster) === 1, PATIENCE);
+    await vi.waitUntil(() => downloads(cluster) === 1, POLLING);
     await expect(cluster.restore('db --path file')).rejects.toThrow('another restore of db is running');
     const second = cluster.restore('db');
     await vi.waitUntil(
       () => cluster.printed.filter((text) => text.startsWith('BACKUP')).length === 2,
-      PATIENCE,
+      POLLING,
     );
     release();
     expect(await Promise.all([first, second])).toMatchObject([{ text: 'db\n' }, { text: 'db\n' }]);
@@ -282,7 +282,7 @@ describe('a volume that exists', () => {
     const { heldData } = cluster.hosts.two.plane.world;
     const release = holdDownloads(cluster);
     const restoring = cluster.restore('db');
-    await vi.waitUntil(() => downloads(cluster) === 1, PATIENCE);
+    await vi.waitUntil(() => downloads(cluster) === 1, POLLING);
     expect(heldData.size).toBe(1);
     release();
     await restoring;
@@ -450,11 +450,11 @@ describe('a project', () => {
     const [cluster, file] = await startWithShop();
     const release = holdDownloads(cluster);
     const restoring = cluster.restore('--all --yes');
-    const areFilling = async () =>
+    const arePopulating = async () =>
       (await cluster.operations()).filter(({ step }) => step === 'restoring the files').length === 2;
     await vi.waitUntil(
-      async () => fs.existsSync(file) && downloads(cluster) > 0 && (await areFilling()),
-      PATIENCE,
+      async () => fs.existsSync(file) && downloads(cluster) > 0 && (await arePopulating()),
+      POLLING,
     );
     for (const volume of ['db', 'uploads'])
       await expect(cluster.run('one', 'app', volume)).rejects.toThrow('incomplete');

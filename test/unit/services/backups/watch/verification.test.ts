@@ -176,9 +176,9 @@ describe('the space of the pool', () => {
 
 it.each<FailPoint>([
   'after verification: checking the repository',
-  'after filling has created its volume',
+  'after populating has created its volume',
   'after verification: restoring and comparing',
-  'after filling was undone',
+  'after populating was undone',
   'after verification: finishing',
 ])('goes on after a crash %s', async (point) => {
   const cluster = await start();

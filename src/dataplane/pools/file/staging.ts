@@ -1,5 +1,5 @@
 /**
- * Gives out the directories in which snapshots, rollbacks and clones are built: `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process
+ * Gives out the staging directories in which snapshots, rollbacks and clones are built: `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process
  * knows which of them are in use. All others are the remains of a crash or of a deletion, and never have the only copy of any data.
  */
 import { mkdir, readdir } from 'node:fs/promises';
@@ -12,16 +12,16 @@ import { type Pools, writeToPool } from './pool-probe.js';
 import { readFromPool } from './pools.js';
 
 /** An empty directory for new data. Disposing of it erases it, unless it was renamed. */
-export interface Workplace extends AsyncDisposable {
+export interface StagingDirectory extends AsyncDisposable {
   /** A path of the plugin. */
   readonly directory: string;
 }
 
 /** How long a caller waits for the space of erased data. A large file that shares its blocks can take minutes. */
-const ERASE_PATIENCE_MS = 2000;
+const ERASE_WAIT_MS = 2000;
 
-/** The directories for unfinished work in the pools of this host. */
-export class Workshop {
+/** The staging directories in the pools of this host. */
+export class StagingArea {
   readonly #paths: Pools;
   /** Names of the directories that are in use, or that are being erased. */
   readonly #busy = new Set<string>();
@@ -38,7 +38,7 @@ export class Workshop {
   }
 
   /** Makes a directory in the pool of a replica. */
-  async open(replica: ReplicaKey): Promise<Workplace> {
+  async open(replica: ReplicaKey): Promise<StagingDirectory> {
     const { pool } = replica;
     const directory = this.#paths.view(newUnfinishedDirectory(this.#paths, replica));
     this.#busy.add(path.basename(directory));
@@ -50,21 +50,21 @@ export class Workshop {
   }
 
   /** Lets `fill` work in a new directory, and erases the directory if that fails. */
-  async build<T>(replica: ReplicaKey, fill: (directory: string) => Promise<T>): Promise<T & Unfinished> {
-    const workplace = await this.open(replica);
+  async build<T>(replica: ReplicaKey, fill: (directory: string) => Promise<T>): Promise<T & Staged> {
+    const stagingDirectory = await this.open(replica);
     try {
-      return { ...(await fill(workplace.directory)), workplace };
+      return { ...(await fill(stagingDirectory.directory)), stagingDirectory };
     } catch (reason) {
-      await workplace[Symbol.asyncDispose]();
+      await stagingDirectory[Symbol.asyncDispose]();
       throw reason;
     }
   }
 
-  /** Erases a directory for unfinished work, and goes on in the background if that takes long. Never rejects: a sweep retries. */
+  /** Erases a staging directory, and goes on in the background if that takes long. Never rejects: a sweep retries. */
   async erase(pool: string, directory: string): Promise<void> {
-    const patience = new AbortController();
-    await Promise.race([this.#erase(pool, directory), sleep(ERASE_PATIENCE_MS, patience.signal)]);
-    patience.abort();
+    const timer = new AbortController();
+    await Promise.race([this.#erase(pool, directory), sleep(ERASE_WAIT_MS, timer.signal)]);
+    timer.abort();
   }
 
   /** Erases the remains in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
@@ -93,28 +93,28 @@ export class Workshop {
 }
 
 /** Something that is built, and waits for its next step. */
-export interface Unfinished {
-  readonly workplace: Workplace;
+export interface Staged {
+  readonly stagingDirectory: StagingDirectory;
 }
 
 /** Long enough for the copies of the other volumes of the same operation. */
-const SHELF_LIFE_MS = 6 * 3_600_000;
+const EXPIRY_MS = 6 * 3_600_000;
 
 /**
  * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete. It discards work to which
  * no operation returns, for example because the host that runs it has died.
  */
-export class Shelf<T extends Unfinished> {
+export class StagedItems<T extends Staged> {
   readonly #items = new Map<string, { readonly item: T; readonly expiry: NodeJS.Timeout }>();
 
   /** Replaces what has this key. */
   put(key: string, item: T): void {
     void this.discard(key);
-    const expiry = setTimeout(() => void this.discard(key), SHELF_LIFE_MS).unref();
+    const expiry = setTimeout(() => void this.discard(key), EXPIRY_MS).unref();
     this.#items.set(key, { item, expiry });
   }
 
-  /** The caller must dispose of its workplace. */
+  /** The caller must dispose of its staging directory. */
   take(key: string): T | undefined {
     const found = this.#items.get(key);
     this.#items.delete(key);
@@ -123,6 +123,6 @@ export class Shelf<T extends Unfinished> {
   }
 
   async discard(key: string): Promise<void> {
-    await this.take(key)?.workplace[Symbol.asyncDispose]();
+    await this.take(key)?.stagingDirectory[Symbol.asyncDispose]();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The contract for operations that write files into a volume, such as a restore or an import. filling-kind.ts makes a whole kind of
+ * The contract for operations that write files into a volume, such as a restore or an import. populating-kind.ts makes a whole kind of
  * operation of it; an operation with other steps calls it directly.
  *
  * GUARANTEES
@@ -9,8 +9,8 @@
 import type { Ctx } from '../../../context.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 
-/** Names the operation that fills a volume, and that volume. */
-export interface Filling {
+/** Names the operation that populates a volume, and that volume. */
+export interface Population {
   /** The ID of the operation. */
   readonly operation: string;
   /** The name of its kind. */
@@ -28,7 +28,7 @@ export interface VolumeToCreate {
 }
 
 /** Lets an operation have a volume for itself while its files are incomplete. */
-export interface Fillings {
+export interface Populator {
   /**
    * Checks the name and the options of a new volume.
    * @throws `invalid_argument`; `conflict` if the name is taken
@@ -43,21 +43,25 @@ export interface Fillings {
    * Creates the volume on this host, and adds it to the volumes that the operation has reserved.
    * @throws `conflict` if the name is taken
    */
-  create(ctx: Ctx, filling: Filling, volume: VolumeToCreate): Promise<void>;
+  create(ctx: Ctx, population: Population, volume: VolumeToCreate): Promise<void>;
   /**
    * Takes a snapshot of a volume that this host stores, and that the operation holds exclusively.
    * @returns the name of the snapshot that has the former data
    * @throws `no_space`
    */
-  reuse(ctx: Ctx, filling: Filling): Promise<string>;
+  reuse(ctx: Ctx, population: Population): Promise<string>;
   /**
    * Mounts the volume, calls `work`, waits until the disk has what that has written, and unmounts it. After a crash, `work` finds any part of what
    * it has written before.
    * @param work gets the path on the host of the directory that containers see, for the mount of a job
    */
-  write<Result>(ctx: Ctx, filling: Filling, work: (directory: string) => Promise<Result>): Promise<Result>;
+  write<Result>(
+    ctx: Ctx,
+    population: Population,
+    work: (directory: string) => Promise<Result>,
+  ): Promise<Result>;
   /** Lets containers use the volume. Call it at or after the point of no return. */
-  complete(ctx: Ctx, filling: Filling): Promise<void>;
+  complete(ctx: Ctx, population: Population): Promise<void>;
   /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. */
-  abandon(ctx: Ctx, filling: Filling): Promise<void>;
+  abandon(ctx: Ctx, population: Population): Promise<void>;
 }

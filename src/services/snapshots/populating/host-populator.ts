@@ -1,8 +1,8 @@
 /**
- * Implements `Fillings`.
+ * Implements `Populator`.
  *
  * INVARIANTS
- * - The field `filling` of the volume's record keeps containers away. Unlike a reservation, it outlasts the operation.
+ * - The field `populating` of the volume's record keeps containers away. Unlike a reservation, it outlasts the operation.
  * - A note on this host exists from before that field is set until the files are complete. Restored records can bring the field and
  *   the operation back when containers have long written to the volume. Without its note, an operation neither writes nor deletes.
  */
@@ -32,10 +32,10 @@ import type { LocalVolumeService } from '../../../volumes/requests/local-service
 import { takenNameError } from '../../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
 import type { Summaries } from '../summaries.js';
-import type { Filling, Fillings, VolumeToCreate } from './fillings.js';
+import type { Population, Populator, VolumeToCreate } from './populator.js';
 
-/** What it takes to fill the volumes of this host. */
-export interface FillingDeps
+/** What it takes to populate the volumes of this host. */
+export interface PopulatorDeps
   extends
     PlaceDeps,
     OptionDeps,
@@ -49,11 +49,11 @@ export interface FillingDeps
 
 const ignoreProgress = () => undefined;
 
-/** Fills volumes for the operations of this host. */
-export class HostFillings implements Fillings {
-  readonly #deps: FillingDeps;
+/** Populates volumes for the operations of this host. */
+export class HostPopulator implements Populator {
+  readonly #deps: PopulatorDeps;
 
-  constructor(deps: FillingDeps) {
+  constructor(deps: PopulatorDeps) {
     this.#deps = deps;
   }
 
@@ -67,46 +67,46 @@ export class HostFillings implements Fillings {
     return chooseHost(ctx, this.#deps, this.#readOptions(ctx, name, options), new Map());
   }
 
-  async create(ctx: Ctx, filling: Filling, { options, adapt }: VolumeToCreate): Promise<void> {
+  async create(ctx: Ctx, population: Population, { options, adapt }: VolumeToCreate): Promise<void> {
     const { node, operations, service } = this.#deps;
-    const { operation, kind, volume: name } = filling;
+    const { operation, kind, volume: name } = population;
     const request = this.#readOptions(ctx, name, options);
-    if ((await this.#find(ctx, filling)) === null) await this.#addNote(filling);
-    await service.createFrom(ctx, { ...request, filling: { mark: { operation, kind, node }, adapt } });
-    await failPoint('after filling has created its volume');
-    const volume = await this.#require(ctx, filling);
+    if ((await this.#find(ctx, population)) === null) await this.#addNote(population);
+    await service.createFrom(ctx, { ...request, populating: { mark: { operation, kind, node }, adapt } });
+    await failPoint('after populating has created its volume');
+    const volume = await this.#require(ctx, population);
     // The runner frees only the volumes that the record of the operation lists.
     await operations.change(ctx, operation, (now) => {
       const others = now.volumes.filter((one) => one.name !== name);
       return { ...now, volumes: [...others, { name, id: volume.id }] };
     });
-    await this.#reserve(ctx, filling, volume, 'none');
+    await this.#reserve(ctx, population, volume, 'none');
   }
 
-  async reuse(ctx: Ctx, filling: Filling): Promise<string> {
+  async reuse(ctx: Ctx, population: Population): Promise<string> {
     const { node, records } = this.#deps;
-    const { operation, kind, volume: name } = filling;
+    const { operation, kind, volume: name } = population;
     const volume = await records.fetch(ctx, name);
-    if (volume === null || !hasExclusively(filling, volume)) throw lostError(filling);
-    const earlier = volume.filling;
+    if (volume === null || !hasExclusively(population, volume)) throw lostError(population);
+    const earlier = volume.populating;
     if (earlier?.operation === operation && earlier.snapshot !== undefined) return earlier.snapshot;
-    await this.#addNote(filling);
+    await this.#addNote(population);
     // An earlier operation may have left incomplete files. Then its snapshot has the data that counts.
-    const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, filling, volume));
-    await failPoint('after filling has taken its snapshot');
-    await records.change(ctx, volume, (now) => ({ ...now, filling: { operation, kind, node, snapshot } }));
+    const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, population, volume));
+    await failPoint('after populating has taken its snapshot');
+    await records.change(ctx, volume, (now) => ({ ...now, populating: { operation, kind, node, snapshot } }));
     return snapshot;
   }
 
   async write<Result>(
     ctx: Ctx,
-    filling: Filling,
+    population: Population,
     work: (directory: string) => Promise<Result>,
   ): Promise<Result> {
     const { fileSystems, hostPathOf, paths } = this.#deps;
-    const volume = await this.#require(ctx, filling);
-    if (!(await this.#hasNote(filling))) throw lostError(filling);
-    await this.#reserve(ctx, filling, volume, 'mounted');
+    const volume = await this.#require(ctx, population);
+    if (!(await this.#hasNote(population))) throw lostError(population);
+    await this.#reserve(ctx, population, volume, 'mounted');
     await this.#deps.work.convergeInTurn(ctx, volume.name);
     const mountpoint = paths.mountpoint(volume.id);
     const onHost = hostPathOf(mountpoint);
@@ -116,35 +116,35 @@ export class HostFillings implements Fillings {
     const result = await work(path.join(onHost, DATA_DIRECTORY)).finally(() => data[Symbol.asyncDispose]());
     await fileSystems.flush(ctx, mountpoint);
     if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
-      const text = `the file system of volume ${volume.name} has failed during the ${filling.kind}: check whether its pool is full`;
+      const text = `the file system of volume ${volume.name} has failed during the ${population.kind}: check whether its pool is full`;
       throw new AppError('conflict', text);
     }
     // A later call then reads the files from the disk, and not from the page cache.
-    await this.#release(ctx, filling, volume);
+    await this.#release(ctx, population, volume);
     return result;
   }
 
-  async complete(ctx: Ctx, filling: Filling): Promise<void> {
+  async complete(ctx: Ctx, population: Population): Promise<void> {
     const { records } = this.#deps;
-    const volume = await records.fetch(ctx, filling.volume);
-    await this.#removeNote(filling);
-    await failPoint('before filling opens its volume');
-    if (volume?.filling?.operation === filling.operation)
-      await records.change(ctx, volume, (now) => ({ ...now, filling: undefined }));
-    if (volume?.reservation?.operation === filling.operation) await this.#release(ctx, filling, volume);
+    const volume = await records.fetch(ctx, population.volume);
+    await this.#removeNote(population);
+    await failPoint('before populating opens its volume');
+    if (volume?.populating?.operation === population.operation)
+      await records.change(ctx, volume, (now) => ({ ...now, populating: undefined }));
+    if (volume?.reservation?.operation === population.operation) await this.#release(ctx, population, volume);
   }
 
-  async abandon(ctx: Ctx, filling: Filling): Promise<void> {
-    if (!(await this.#hasNote(filling))) return this.complete(ctx, filling);
-    const volume = await this.#find(ctx, filling);
-    const snapshot = volume?.filling?.snapshot;
+  async abandon(ctx: Ctx, population: Population): Promise<void> {
+    if (!(await this.#hasNote(population))) return this.complete(ctx, population);
+    const volume = await this.#find(ctx, population);
+    const snapshot = volume?.populating?.snapshot;
     if (volume !== null)
       await (snapshot === undefined
-        ? this.#delete(ctx, filling, volume)
-        : this.#rollBack(ctx, filling, volume, snapshot));
-    await failPoint('after filling was undone');
-    await this.#deleteSnapshots(ctx, filling);
-    await this.#removeNote(filling);
+        ? this.#delete(ctx, population, volume)
+        : this.#rollBack(ctx, population, volume, snapshot));
+    await failPoint('after populating was undone');
+    await this.#deleteSnapshots(ctx, population);
+    await this.#removeNote(population);
   }
 
   #readOptions(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): NewVolume {
@@ -153,15 +153,15 @@ export class HostFillings implements Fillings {
     throw new AppError('invalid_argument', `volume ${name} gets other data: leave the option from out`);
   }
 
-  async #takeSnapshot(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<string> {
+  async #takeSnapshot(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<string> {
     const { snapshotSpace, store, summaries, targets } = this.#deps;
     const replica = replicaOf(volume);
-    const operation = firstSnapshotOf(filling);
+    const operation = firstSnapshotOf(population);
     const snapshots = await store.snapshots.list(replica);
     const taken = snapshots.find((one) => one.operation === operation);
     if (taken !== undefined) return taken.name;
     const now = new Date();
-    const name = nameByTime(now, new Set(snapshots.map((one) => one.name)), `before-${filling.kind}-`);
+    const name = nameByTime(now, new Set(snapshots.map((one) => one.name)), `before-${population.kind}-`);
     const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
     await targets.startKeeper(ctx);
     using room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume });
@@ -184,10 +184,10 @@ export class HostFillings implements Fillings {
   }
 
   /** It does not ask who has the volume, as a removal does: no container has ever mounted it. */
-  async #delete(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<void> {
+  async #delete(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
     const { node, records, work } = this.#deps;
     try {
-      await records.unreserve(ctx, volume.name, filling.operation);
+      await records.unreserve(ctx, volume.name, population.operation);
       if (records.usedBy(volume) !== undefined) await work.convergeInTurn(ctx, volume.name);
       await records.markRemoving(ctx, volume, { skipsTrash: true, node });
       await work.convergeInTurn(ctx, volume.name);
@@ -196,14 +196,14 @@ export class HostFillings implements Fillings {
     }
   }
 
-  /** The rollback also removes the field `filling`. */
-  async #rollBack(ctx: Ctx, filling: Filling, volume: VolumeRecord, snapshot: string): Promise<void> {
+  /** The rollback also removes the field `populating`. */
+  async #rollBack(ctx: Ctx, population: Population, volume: VolumeRecord, snapshot: string): Promise<void> {
     const { replicas } = this.#deps;
-    const { operation } = filling;
+    const { operation } = population;
     const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
     try {
-      if (!isHeldExclusively(volume)) await this.#release(ctx, filling, volume);
-      await this.#reserve(ctx, filling, volume, 'exclusive');
+      if (!isHeldExclusively(volume)) await this.#release(ctx, population, volume);
+      await this.#reserve(ctx, population, volume, 'exclusive');
       await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
         if (!hasCode(reason, 'no_space')) throw reason;
         // The incomplete files may be what has filled the pool.
@@ -217,29 +217,29 @@ export class HostFillings implements Fillings {
   }
 
   /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
-  async #deleteSnapshots(ctx: Ctx, filling: Filling): Promise<void> {
+  async #deleteSnapshots(ctx: Ctx, population: Population): Promise<void> {
     const { records, snapshotSpace, store, summaries } = this.#deps;
-    const volume = records.volume(filling.volume);
-    if (volume?.reservation?.operation !== filling.operation) return;
+    const volume = records.volume(population.volume);
+    if (volume?.reservation?.operation !== population.operation) return;
     const replica = replicaOf(volume);
     for (const { name, operation } of await store.snapshots.list(replica))
-      if ([filling.operation, firstSnapshotOf(filling)].includes(operation))
+      if ([population.operation, firstSnapshotOf(population)].includes(operation))
         await store.snapshots.delete(ctx, replica, name);
     snapshotSpace.released(replica.pool);
     await summaries.refresh(ctx, volume);
-    await this.#release(ctx, filling, volume);
+    await this.#release(ctx, population, volume);
   }
 
-  async #release(ctx: Ctx, filling: Filling, volume: VolumeRecord): Promise<void> {
-    await this.#reserve(ctx, filling, volume, 'none');
+  async #release(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
+    await this.#reserve(ctx, population, volume, 'none');
     await this.#deps.work.convergeInTurn(ctx, volume.name).catch((err: unknown) => {
-      ctx.log.info({ volume: volume.name, err }, 'cannot unmount the filled volume yet: retrying');
+      ctx.log.info({ volume: volume.name, err }, 'cannot unmount the populated volume yet: retrying');
     });
   }
 
   #reserve(
     ctx: Ctx,
-    { operation, kind }: Filling,
+    { operation, kind }: Population,
     volume: VolumeRecord,
     hold: Reservation['hold'],
   ): Promise<void> {
@@ -247,53 +247,53 @@ export class HostFillings implements Fillings {
     return records.reserve(ctx, volume, { operation, kind, node, hold });
   }
 
-  /** Returns the volume while this operation fills it. */
-  async #find(ctx: Ctx, { operation, volume: name }: Filling): Promise<VolumeRecord | null> {
+  /** Returns the volume while this operation populates it. */
+  async #find(ctx: Ctx, { operation, volume: name }: Population): Promise<VolumeRecord | null> {
     const volume = await this.#deps.records.fetch(ctx, name);
-    return volume?.filling?.operation === operation ? volume : null;
+    return volume?.populating?.operation === operation ? volume : null;
   }
 
-  async #require(ctx: Ctx, filling: Filling): Promise<VolumeRecord> {
-    const volume = await this.#find(ctx, filling);
-    if (volume === null) throw lostError(filling);
+  async #require(ctx: Ctx, population: Population): Promise<VolumeRecord> {
+    const volume = await this.#find(ctx, population);
+    if (volume === null) throw lostError(population);
     return volume;
   }
 
   /** The name of a volume can be too long for that of a file. */
-  #noteOf({ operation, volume }: Filling): string {
+  #noteOf({ operation, volume }: Population): string {
     const { paths } = this.#deps;
     const digest = createHash('sha256').update(volume).digest('hex').slice(0, 16);
-    return paths.view(path.join(paths.fillings, `${operation}-${digest}`));
+    return paths.view(path.join(paths.populating, `${operation}-${digest}`));
   }
 
-  async #addNote(filling: Filling): Promise<void> {
-    const directory = path.dirname(this.#noteOf(filling));
+  async #addNote(population: Population): Promise<void> {
+    const directory = path.dirname(this.#noteOf(population));
     await mkdir(directory, { recursive: true, mode: 0o700 });
     await syncPath(path.dirname(directory));
-    await writeFileAtomic(this.#noteOf(filling), '');
+    await writeFileAtomic(this.#noteOf(population), '');
   }
 
-  async #hasNote(filling: Filling): Promise<boolean> {
-    return (await unlessMissing(stat(this.#noteOf(filling)))) !== null;
+  async #hasNote(population: Population): Promise<boolean> {
+    return (await unlessMissing(stat(this.#noteOf(population)))) !== null;
   }
 
-  async #removeNote(filling: Filling): Promise<void> {
-    if (!(await this.#hasNote(filling))) return;
-    await rm(this.#noteOf(filling));
-    await syncPath(path.dirname(this.#noteOf(filling)));
+  async #removeNote(population: Population): Promise<void> {
+    if (!(await this.#hasNote(population))) return;
+    await rm(this.#noteOf(population));
+    await syncPath(path.dirname(this.#noteOf(population)));
   }
 }
 
 /** Returns what the snapshot of the former data names as its operation. A rollback would take one with the plain ID for its own. */
-function firstSnapshotOf({ operation }: Filling): string {
+function firstSnapshotOf({ operation }: Population): string {
   return `${operation}-before`;
 }
 
-function hasExclusively({ operation }: Filling, volume: VolumeRecord): boolean {
+function hasExclusively({ operation }: Population, volume: VolumeRecord): boolean {
   return volume.reservation?.operation === operation && isHeldExclusively(volume);
 }
 
-function lostError({ kind, volume }: Filling): AppError {
+function lostError({ kind, volume }: Population): AppError {
   return new AppError('conflict', `the ${kind} no longer has volume ${volume}: repeat the command`);
 }
 

@@ -1,4 +1,4 @@
-/** Makes a kind of operation that fills one volume, new or existing. It runs on the host that stores the volume. */
+/** Makes a kind of operation that populates one volume, new or existing. It runs on the host that stores the volume. */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
@@ -10,11 +10,11 @@ import type { VolumeUsers } from '../../../operations/volume-users.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import type { Filling, Fillings } from './fillings.js';
+import type { Population, Populator } from './populator.js';
 
 /** What such a kind works with. */
-export interface FillingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
-  readonly fillings: Fillings;
+export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
+  readonly populator: Populator;
   readonly users: VolumeUsers;
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly dockerVolumes: Pick<DockerVolumes, 'register'>;
@@ -38,7 +38,7 @@ const targetShape = z.union([
 ]);
 
 /** Asks for the operation, and is also its parameters. */
-export interface FillingRequest<Source> {
+export interface PopulatingRequest<Source> {
   readonly volume: string;
   readonly target: z.infer<typeof targetShape>;
   /** Says where the files come from. It must not contain secrets, nor a path of the host: any host can ask for it. */
@@ -46,36 +46,36 @@ export interface FillingRequest<Source> {
 }
 
 /** What a step of such a kind can use. The checkpoint belongs to the kind. */
-export type RunningFilling<Source> = RunningOperation<FillingRequest<Source>>;
+export type RunningPopulation<Source> = RunningOperation<PopulatingRequest<Source>>;
 
 /** What distinguishes one such kind from another. */
-export interface FillingDefinition<Source> {
+export interface PopulatingDefinition<Source> {
   /** A noun that users read, such as `restore`. */
   readonly name: string;
   readonly source: z.ZodType<Source>;
-  /** The name of the step that calls `fill`, such as `restoring the files`. */
+  /** The name of the step that calls `populate`, such as `restoring the files`. */
   readonly step: string;
   /** Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of them. */
-  fill(ctx: Ctx, operation: RunningFilling<Source>, directory: string): Promise<void>;
+  populate(ctx: Ctx, operation: RunningPopulation<Source>, directory: string): Promise<void>;
   /** Finds a reason for a failure before the containers of an existing volume stop. */
-  check?(ctx: Ctx, operation: RunningFilling<Source>): Promise<void>;
+  check?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void>;
   /** Changes the record of a new volume before that is written. */
   adapt?(volume: VolumeRecord, source: Source): VolumeRecord;
   /** Runs when the files are complete, and can be repeated. */
-  finish?(ctx: Ctx, operation: RunningFilling<Source>): Promise<void>;
+  finish?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void>;
 }
 
-/** A kind of operation that fills a volume. */
-export interface FillingKind<Source> extends OperationKind<FillingRequest<Source>> {
+/** A kind of operation that populates a volume. */
+export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<Source>> {
   /**
    * Begins the operation, from any host. It finds most reasons for a failure first. If the same request is running, it returns that.
-   * @throws what `Fillings.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume and may not be restarted
+   * @throws what `Populator.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume and may not be restarted
    */
-  begin(ctx: Ctx, request: FillingRequest<Source>): Promise<OperationRecord>;
+  begin(ctx: Ctx, request: PopulatingRequest<Source>): Promise<OperationRecord>;
 }
 
 /** The checkpoint of such an operation, and so also its result. */
-export const fillingCheckpointShape = z.object({
+export const populatingCheckpointShape = z.object({
   /** The hosts that may have stopped containers. */
   nodes: z.array(z.string()).default([]),
   /** The snapshot with the former data of an existing volume. */
@@ -83,12 +83,12 @@ export const fillingCheckpointShape = z.object({
 });
 
 /** Returns the kind of operation. */
-export function fillingKind<Source>(
-  deps: FillingKindDeps,
-  definition: FillingDefinition<Source>,
-): FillingKind<Source> {
-  const steps = new FillingSteps(deps, definition);
-  const kind: FillingKind<Source> = {
+export function populatingKind<Source>(
+  deps: PopulatingKindDeps,
+  definition: PopulatingDefinition<Source>,
+): PopulatingKind<Source> {
+  const steps = new PopulatingSteps(deps, definition);
+  const kind: PopulatingKind<Source> = {
     name: definition.name,
     isForAnyHost: true,
     parameters: z.object({ volume: z.string(), target: targetShape, source: definition.source }),
@@ -96,7 +96,7 @@ export function fillingKind<Source>(
     steps: [
       { name: 'getting the volume', run: (ctx, operation) => steps.take(ctx, operation) },
       { name: 'preparing the volume', run: (ctx, operation) => steps.prepare(ctx, operation) },
-      { name: definition.step, run: (ctx, operation) => steps.fill(ctx, operation) },
+      { name: definition.step, run: (ctx, operation) => steps.populate(ctx, operation) },
       { name: 'finishing', isPointOfNoReturn: true, run: (ctx, operation) => steps.finish(ctx, operation) },
     ],
     undo: (ctx, operation) => steps.undo(ctx, operation),
@@ -112,7 +112,11 @@ export function fillingKind<Source>(
   return kind;
 }
 
-function isRepeatedBy(operation: OperationRecord, kind: string, request: FillingRequest<unknown>): boolean {
+function isRepeatedBy(
+  operation: OperationRecord,
+  kind: string,
+  request: PopulatingRequest<unknown>,
+): boolean {
   const isAdvancing = operation.state === 'running' && (operation.ending ?? 'succeeded') === 'succeeded';
   // The record has no fields that are undefined.
   const stored: unknown = JSON.parse(JSON.stringify(request));
@@ -121,32 +125,32 @@ function isRepeatedBy(operation: OperationRecord, kind: string, request: Filling
 
 async function chooseHost(
   ctx: Ctx,
-  deps: FillingKindDeps,
-  request: FillingRequest<unknown>,
+  deps: PopulatingKindDeps,
+  request: PopulatingRequest<unknown>,
 ): Promise<string> {
   const { volume: name, target } = request;
-  if (target.isNew) return deps.fillings.chooseHost(ctx, name, target.options);
+  if (target.isNew) return deps.populator.chooseHost(ctx, name, target.options);
   const volume = await deps.records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
   await deps.users.check(ctx, [volume], target.restart);
   return storingNode(volume) ?? deps.node;
 }
 
-class FillingSteps<Source> {
-  readonly #deps: FillingKindDeps;
-  readonly #definition: FillingDefinition<Source>;
+class PopulatingSteps<Source> {
+  readonly #deps: PopulatingKindDeps;
+  readonly #definition: PopulatingDefinition<Source>;
 
-  constructor(deps: FillingKindDeps, definition: FillingDefinition<Source>) {
+  constructor(deps: PopulatingKindDeps, definition: PopulatingDefinition<Source>) {
     this.#deps = deps;
     this.#definition = definition;
   }
 
-  async take(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
-    const { fillings, users } = this.#deps;
+  async take(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
+    const { populator, users } = this.#deps;
     const { target, source } = operation.parameters;
     if (target.isNew) {
       const adapt = (volume: VolumeRecord) => this.#definition.adapt?.(volume, source) ?? volume;
-      return fillings.create(ctx, this.#fillingOf(operation), { options: target.options, adapt });
+      return populator.create(ctx, this.#populationOf(operation), { options: target.options, adapt });
     }
     await this.#requireStoredHere(ctx, operation);
     await this.#definition.check?.(ctx, operation);
@@ -159,27 +163,27 @@ class FillingSteps<Source> {
     });
   }
 
-  async prepare(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
-    const { dockerVolumes, fillings } = this.#deps;
+  async prepare(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
+    const { dockerVolumes, populator } = this.#deps;
     const { volume, target } = operation.parameters;
     if (target.isNew) {
       if (target.docker !== undefined) await dockerVolumes.register(ctx, volume, target.docker);
       return;
     }
-    const snapshot = await fillings.reuse(ctx, this.#fillingOf(operation));
+    const snapshot = await populator.reuse(ctx, this.#populationOf(operation));
     await operation.saveCheckpoint(ctx, { ...checkpointOf(operation), snapshot });
   }
 
-  fill(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
-    return this.#deps.fillings.write(ctx, this.#fillingOf(operation), (directory) =>
-      this.#definition.fill(ctx, operation, directory),
+  populate(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
+    return this.#deps.populator.write(ctx, this.#populationOf(operation), (directory) =>
+      this.#definition.populate(ctx, operation, directory),
     );
   }
 
-  async finish(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
+  async finish(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
     const { nodes, snapshot } = checkpointOf(operation);
     const kept = `the replaced data is kept as ${operation.parameters.volume}@${snapshot ?? ''}`;
-    await this.#deps.fillings.complete(ctx, this.#fillingOf(operation));
+    await this.#deps.populator.complete(ctx, this.#populationOf(operation));
     if (snapshot !== undefined) await operation.remark(ctx, kept);
     await this.#definition.finish?.(ctx, operation);
     const problems = await this.#deps.users.start(ctx, operation.id, nodes);
@@ -187,26 +191,26 @@ class FillingSteps<Source> {
       throw new AppError('conflict', `the files are complete, and ${kept}. But ${problems.join('. Also, ')}`);
   }
 
-  async undo(ctx: Ctx, operation: RunningFilling<Source>): Promise<void> {
-    const { fillings, users } = this.#deps;
-    await fillings.abandon(ctx, this.#fillingOf(operation));
+  async undo(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
+    const { populator, users } = this.#deps;
+    await populator.abandon(ctx, this.#populationOf(operation));
     const problems = await users.start(ctx, operation.id, checkpointOf(operation).nodes);
     if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
   }
 
   /** The volume may have moved while the operation waited for its turn. */
-  async #requireStoredHere(ctx: Ctx, { parameters }: RunningFilling<Source>): Promise<void> {
+  async #requireStoredHere(ctx: Ctx, { parameters }: RunningPopulation<Source>): Promise<void> {
     const { node, records } = this.#deps;
     const volume = await records.fetchRecord(ctx, parameters.volume);
     if (volume !== null && (storingNode(volume) ?? node) === node) return;
     throw new AppError('conflict', `volume ${parameters.volume} has moved meanwhile: repeat the command`);
   }
 
-  #fillingOf({ id, parameters }: RunningFilling<Source>): Filling {
+  #populationOf({ id, parameters }: RunningPopulation<Source>): Population {
     return { operation: id, kind: this.#definition.name, volume: parameters.volume };
   }
 }
 
-function checkpointOf(operation: RunningOperation<unknown>): z.infer<typeof fillingCheckpointShape> {
-  return fillingCheckpointShape.parse(operation.checkpoint() ?? {});
+function checkpointOf(operation: RunningOperation<unknown>): z.infer<typeof populatingCheckpointShape> {
+  return populatingCheckpointShape.parse(operation.checkpoint() ?? {});
 }

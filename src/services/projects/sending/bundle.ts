@@ -16,8 +16,8 @@ import {
 } from '../replacement.js';
 import { newerThanOwn } from './images.js';
 
-/** Checks a `Parcel`. */
-export const parcelShape = manifestShape.pick({
+/** Checks a `Bundle`. */
+export const bundleShape = manifestShape.pick({
   project: true,
   containers: true,
   networks: true,
@@ -25,7 +25,7 @@ export const parcelShape = manifestShape.pick({
   deployment: true,
 });
 /** The configuration of a project. It contains secrets: it never goes into shared state or a log. */
-export type Parcel = z.infer<typeof parcelShape>;
+export type Bundle = z.infer<typeof bundleShape>;
 
 /** Describes a project as it is on this host now. */
 export async function packProject(
@@ -33,7 +33,7 @@ export async function packProject(
   deps: ProjectDeps,
   project: string,
   configuration: Configuration,
-): Promise<Parcel> {
+): Promise<Bundle> {
   const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
   const deployment = await withImages(ctx, deps, configuration);
   const containers = await Promise.all(
@@ -45,19 +45,19 @@ export async function packProject(
 /**
  * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes, because an engine
  * mounts them when it creates a container.
- * @param parcel with the IDs that the images have on that engine
+ * @param bundle with the IDs that the images have on that engine
  */
-export async function unpackProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
-  const own = parcel.networks.filter((network) => isOwnNetwork(parcel.project, network));
+export async function unpackProject(ctx: Ctx, engine: ProjectEngine, bundle: Bundle): Promise<void> {
+  const own = bundle.networks.filter((network) => isOwnNetwork(bundle.project, network));
   await createNetworks(ctx, { engine }, own);
-  for (const network of parcel.networks.filter((one) => !own.includes(one)))
+  for (const network of bundle.networks.filter((one) => !own.includes(one)))
     await removeDuplicates(ctx, { engine }, network);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(bundle) }, bundle);
 }
 
 /** Stops the containers of a project for good, and removes them with its networks. Its volumes stay. */
-export async function removeProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
-  const { project, containers, networks } = parcel;
+export async function removeProject(ctx: Ctx, engine: ProjectEngine, bundle: Bundle): Promise<void> {
+  const { project, containers, networks } = bundle;
   const existing = new Set(await engine.labeledContainers(ctx, project));
   const present = containers.filter(({ id }) => existing.has(id));
   await switchRestartPolicies(ctx, engine, present, 'off');
@@ -68,7 +68,7 @@ export async function removeProject(ctx: Ctx, engine: ProjectEngine, parcel: Par
 }
 
 /** Returns the names of the volumes that the containers of a project mount, except local ones. */
-export function mountedVolumesOf({ volumes }: Parcel): string[] {
+export function mountedVolumesOf({ volumes }: Bundle): string[] {
   return volumes
     .filter(({ isMounted, spec }) => isMounted && spec['Driver'] !== 'local')
     .map(({ name }) => name);

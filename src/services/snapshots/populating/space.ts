@@ -1,4 +1,4 @@
-/** Ends a filling that cannot fit before it writes. It would empty the trash, and take the last space of other volumes. */
+/** Ends an operation whose files cannot fit before it writes them. They would empty the trash, and take the last space of other volumes. */
 import type { Ctx } from '../../../context.js';
 import { reserveOf, shortfallOf } from '../../../dataplane/pools/pool-space.js';
 import { AppError } from '../../../errors.js';
@@ -54,5 +54,5 @@ export async function rejectUnlessRoom(
  * pool claims nothing, and its rollback writes the old data once more.
  */
 function needsRoomToUndo(volume: VolumeRecord): boolean {
-  return isShared(volume) && (volume.filling === undefined || volume.filling.snapshot !== undefined);
+  return isShared(volume) && (volume.populating === undefined || volume.populating.snapshot !== undefined);
 }

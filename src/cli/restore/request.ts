@@ -1,6 +1,6 @@
 /** Checks the arguments of `backup restore`, and turns them into a request. */
 import path from 'node:path';
-import type { RestoreWish } from '../../admin/messages.js';
+import type { RestoreRequest } from '../../admin/messages.js';
 import { longFormOf } from '../command-line/declaration.js';
 import { type Call, exitCodes, Failure } from '../command.js';
 import type { FileChoices } from './compose-files.js';
@@ -27,7 +27,7 @@ export interface RestoreOptions extends FileChoices, ConsentOptions {
  * Returns what the user has asked for.
  * @throws Failure `usage` if the options do not fit together
  */
-export function wishOf({ names: [volume], options }: Call<RestoreOptions>): RestoreWish {
+export function requestOf({ names: [volume], options }: Call<RestoreOptions>): RestoreRequest {
   const { project, all, repo, at, id, as, to, node, pool, size, restart } = options;
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');

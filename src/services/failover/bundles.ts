@@ -6,16 +6,16 @@ import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
-import { parcelShape } from '../projects/sending/parcel.js';
-import { failoverName, parcelVersion } from '../../cluster/state/failover-record.js';
+import { bundleShape } from '../projects/sending/bundle.js';
+import { failoverName, bundleVersion } from '../../cluster/state/failover-record.js';
 import { titleOf } from './records.js';
 
-/** Checks a `StandbyParcel`. */
-export const standbyParcelShape = z.object({
+/** Checks a `StandbyBundle`. */
+export const standbyBundleShape = z.object({
   name: failoverName,
-  version: parcelVersion,
+  version: bundleVersion,
   /** With the IDs that its images have on the standby. Its `project` is `name`. */
-  parcel: parcelShape,
+  bundle: bundleShape,
   /** The tags that keep these images on the standby. */
   tags: z.array(z.string()),
   /** Tar archives of small files and directories, and of the parents that the standby lacks. Parents come first. */
@@ -24,22 +24,22 @@ export const standbyParcelShape = z.object({
   placed: z.array(z.string()).optional(),
 });
 /** All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log. */
-export type StandbyParcel = z.infer<typeof standbyParcelShape>;
+export type StandbyBundle = z.infer<typeof standbyBundleShape>;
 
 const digestsShape = z.record(z.string(), z.string());
 
-/** Names one parcel. */
-export type ParcelKey = Pick<StandbyParcel, 'name' | 'version'>;
+/** Names one bundle. */
+export type BundleKey = Pick<StandbyBundle, 'name' | 'version'>;
 
-/** Reads and writes the parcels. The caller saves one at a time. */
-export class ReceivedParcels {
+/** Reads and writes the bundles. The caller saves one at a time. */
+export class ReceivedBundles {
   readonly #directory: string;
 
   constructor(directory: string) {
     this.#directory = directory;
   }
 
-  async list(): Promise<ParcelKey[]> {
+  async list(): Promise<BundleKey[]> {
     const files = (await unlessMissing(readdir(this.#directory))) ?? [];
     return files.flatMap((file) => {
       const [, name, version] = /^(.+)@([0-9a-f]+)\.json$/.exec(file) ?? [];
@@ -47,15 +47,15 @@ export class ReceivedParcels {
     });
   }
 
-  /** Returns null if the parcel is missing or damaged. */
-  async find(key: ParcelKey): Promise<StandbyParcel | null> {
+  /** Returns null if the bundle is missing or damaged. */
+  async find(key: BundleKey): Promise<StandbyBundle | null> {
     const text = await unlessMissing(readFile(this.#fileOf(key), 'utf8'));
     // The error of a parser could quote a password.
-    return standbyParcelShape.safeParse(parseJson(text ?? '')).data ?? null;
+    return standbyBundleShape.safeParse(parseJson(text ?? '')).data ?? null;
   }
 
-  /** @throws `not_found` if the parcel is missing or damaged */
-  async get(key: ParcelKey): Promise<StandbyParcel> {
+  /** @throws `not_found` if the bundle is missing or damaged */
+  async get(key: BundleKey): Promise<StandbyBundle> {
     const found = await this.find(key);
     if (found) return found;
     throw new AppError(
@@ -64,13 +64,13 @@ export class ReceivedParcels {
     );
   }
 
-  /** Resolves when the parcel is on the disk. */
-  async save(parcel: StandbyParcel): Promise<void> {
+  /** Resolves when the bundle is on the disk. */
+  async save(bundle: StandbyBundle): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    await writeFileAtomic(this.#fileOf(parcel), JSON.stringify(parcel));
+    await writeFileAtomic(this.#fileOf(bundle), JSON.stringify(bundle));
   }
 
-  delete(key: ParcelKey): Promise<void> {
+  delete(key: BundleKey): Promise<void> {
     return rm(this.#fileOf(key), { force: true });
   }
 
@@ -96,7 +96,7 @@ export class ReceivedParcels {
     return path.join(this.#directory, `${name}.files.json`);
   }
 
-  #fileOf({ name, version }: ParcelKey): string {
+  #fileOf({ name, version }: BundleKey): string {
     return path.join(this.#directory, `${name}@${version}.json`);
   }
 }

@@ -1,4 +1,4 @@
-/** An operation that fills a volume, on two hosts in memory. Host one stores the volumes, and host two asks. */
+/** An operation that populates a volume, on two hosts in memory. Host one stores the volumes, and host two asks. */
 import { basename, dirname } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
@@ -8,22 +8,25 @@ import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
-import { type FillingKind, fillingKind } from '../../../../src/services/snapshots/filling/filling-kind.js';
+import {
+  type PopulatingKind,
+  populatingKind,
+} from '../../../../src/services/snapshots/populating/populating-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { type OperationRecord, records } from '../../../../src/cluster/state/records.js';
 import { NODES, type PluginParts } from '../../../fakes/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
-class FillingCluster extends UndoCluster {
+class PopulatingCluster extends UndoCluster {
   /** Runs when a half of the files is written. */
   halfway: (ctx: Ctx) => Promise<unknown> = () => Promise.resolve();
   readonly registered: string[] = [];
-  readonly #kinds = new Map<string, FillingKind<string>>();
+  readonly #kinds = new Map<string, PopulatingKind<string>>();
 
   /** The volume `db` has the content `old`. */
-  static override async start(): Promise<FillingCluster> {
-    const cluster = await new FillingCluster().openWith();
+  static override async start(): Promise<PopulatingCluster> {
+    const cluster = await new PopulatingCluster().openWith();
     await cluster.create('one', 'db', 'old');
     return cluster;
   }
@@ -35,7 +38,7 @@ class FillingCluster extends UndoCluster {
     return this.on(node, () => this.#kinds.get(node)!.begin(ctx, { volume, target, source: 'new' }));
   }
 
-  /** Resolves when the next filling is halfway, to the function that lets it go on. */
+  /** Resolves when the next operation has written half of its files, to the function that lets it go on. */
   hold(): Promise<() => void> {
     return new Promise((reached) => {
       const end = Promise.withResolvers<undefined>();
@@ -61,15 +64,15 @@ class FillingCluster extends UndoCluster {
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     const register = (_ctx: Ctx, name: string) => Promise.resolve(void this.registered.push(name));
-    const { fillings, users } = this.undo(parts.node === 'one' ? 'one' : 'two');
-    const kind = fillingKind(
-      { ...parts, fillings, users, dockerVolumes: { register } },
+    const { populator, users } = this.undo(parts.node === 'one' ? 'one' : 'two');
+    const kind = populatingKind(
+      { ...parts, populator, users, dockerVolumes: { register } },
       {
         name: 'refill',
         source: z.string(),
         step: 'writing',
         adapt: (volume) => ({ ...volume, updated: ['adapted'] }),
-        fill: async (caller, { parameters }, directory) => {
+        populate: async (caller, { parameters }, directory) => {
           const id = basename(dirname(directory));
           expect(this.world.mounts.has(dirname(directory))).toBe(true);
           this.world.contents.set(id, 'half');
@@ -86,7 +89,7 @@ class FillingCluster extends UndoCluster {
 const fail = () => Promise.reject(new AppError('no_space', 'the disk is full'));
 
 it('creates a volume that nobody can use until it is complete', async () => {
-  const cluster = await FillingCluster.start();
+  const cluster = await PopulatingCluster.start();
   const holding = cluster.hold();
   const operation = await cluster.begin('copy');
   const goOn = await holding;
@@ -108,7 +111,7 @@ it('creates a volume that nobody can use until it is complete', async () => {
 });
 
 it('keeps the former data as a snapshot, and restarts the containers only if it may', async () => {
-  const cluster = await FillingCluster.start();
+  const cluster = await PopulatingCluster.start();
   await cluster.run('two', 'app', 'db');
   await expect(cluster.begin('db', false)).rejects.toThrow('volume db is in use by app on host two');
   const holding = cluster.hold();
@@ -125,8 +128,8 @@ it('keeps the former data as a snapshot, and restarts the containers only if it 
   expect(await cluster.contentOf('db')).toBe('old');
 });
 
-it.each(['db', 'copy'])('leaves nothing of a canceled filling of %s', async (volume) => {
-  const cluster = await FillingCluster.start();
+it.each(['db', 'copy'])('leaves nothing of a canceled operation that populates %s', async (volume) => {
+  const cluster = await PopulatingCluster.start();
   const before = await cluster.read('db');
   const holding = cluster.hold();
   const { id } = await cluster.begin(volume);
@@ -138,7 +141,7 @@ it.each(['db', 'copy'])('leaves nothing of a canceled filling of %s', async (vol
 });
 
 it('gets the former data back if the incomplete files have filled the pool', async () => {
-  const cluster = await FillingCluster.start();
+  const cluster = await PopulatingCluster.start();
   await cluster.run('two', 'app', 'db');
   const { snapshotSpace } = cluster.plugin('one').deps;
   const reserve = snapshotSpace.reserve.bind(snapshotSpace);
@@ -152,7 +155,7 @@ it('gets the former data back if the incomplete files have filled the pool', asy
 });
 
 it('keeps containers away when the operation is lost, until a rollback', async () => {
-  const cluster = await FillingCluster.start();
+  const cluster = await PopulatingCluster.start();
   const holding = cluster.hold();
   const operation = await cluster.begin('db');
   await holding;
@@ -167,18 +170,18 @@ it('keeps containers away when the operation is lost, until a rollback', async (
   expect(await cluster.contentOf('db')).toBe('old');
 });
 
-it.each(['db', 'copy'])('does not touch %s when restored records bring its filling back', async (name) => {
-  const cluster = await FillingCluster.start();
+it.each(['db', 'copy'])('does not touch %s when restored records bring its mark back', async (name) => {
+  const cluster = await PopulatingCluster.start();
   const holding = cluster.hold();
   const { id } = await cluster.begin(name);
   const goOn = await holding;
-  const { filling, reservation } = (await cluster.read(name))!;
+  const { populating, reservation } = (await cluster.read(name))!;
   const running = (await cluster.operations()).find((one) => one.id === id)!;
   goOn();
   await cluster.ended({ id });
   await cluster.write(name, 'newest');
   cluster.plugin('one').die();
-  const volume = { ...(await cluster.read(name))!, filling, reservation };
+  const volume = { ...(await cluster.read(name))!, populating, reservation };
   const then = [
     { put: keys.volume(name), value: records.volume.encode(volume) },
     { put: keys.operation(id), value: records.operation.encode(running) },
@@ -193,14 +196,14 @@ it.each(['db', 'copy'])('does not touch %s when restored records bring its filli
 const STEPS = ['getting the volume', 'preparing the volume', 'writing', 'finishing'];
 const common: FailPoint[] = [
   ...STEPS.map((step) => `after refill: ${step}` as const),
-  'before filling opens its volume',
+  'before populating opens its volume',
 ];
 
 describe.each([
-  { volume: 'copy', own: 'after filling has created its volume', undoing: [] },
-  { volume: 'db', own: 'after filling has taken its snapshot', undoing: ['before rollback record'] },
-] as const)('a plugin that dies while it fills $volume', ({ volume, own, undoing }) => {
-  async function dieAt(cluster: FillingCluster, point: FailPoint): Promise<OperationRecord> {
+  { volume: 'copy', own: 'after populating has created its volume', undoing: [] },
+  { volume: 'db', own: 'after populating has taken its snapshot', undoing: ['before rollback record'] },
+] as const)('a plugin that dies while it populates $volume', ({ volume, own, undoing }) => {
+  async function dieAt(cluster: PopulatingCluster, point: FailPoint): Promise<OperationRecord> {
     await cluster.run('two', 'app', 'db');
     cluster.hosts.one.atPoint = (reached) => reached === point;
     const operation = await cluster.begin(volume);
@@ -209,17 +212,20 @@ describe.each([
   }
 
   it.each([...common, own])('finishes after a crash %s', async (point) => {
-    const cluster = await FillingCluster.start();
+    const cluster = await PopulatingCluster.start();
     expect(await dieAt(cluster, point)).toMatchObject({ state: 'succeeded' });
     expect([await cluster.contentOf(volume), cluster.running()]).toEqual(['new', ['app']]);
     expect(await cluster.snapshotsOf(volume)).toHaveLength(volume === 'db' ? 1 : 0);
-    expect([(await cluster.read(volume))?.filling, cluster.hosts.one.leftFiles()]).toEqual([undefined, []]);
+    expect([(await cluster.read(volume))?.populating, cluster.hosts.one.leftFiles()]).toEqual([
+      undefined,
+      [],
+    ]);
   });
 
-  it.each<FailPoint>(['after filling was undone', ...undoing])(
+  it.each<FailPoint>(['after populating was undone', ...undoing])(
     'undoes a failure after a crash %s',
     async (point) => {
-      const cluster = await FillingCluster.start();
+      const cluster = await PopulatingCluster.start();
       cluster.halfway = fail;
       expect(await dieAt(cluster, point)).toMatchObject({
         state: 'failed',
