@@ -1,22 +1,34 @@
 import type { Ctx } from '../context.js';
 import { sleep } from './sleep.js';
 
+/** How the pauses between retries grow. */
+export interface Backoff {
+  readonly minMs: number;
+  readonly maxMs: number;
+  /** Each pause is this many times as long as the one before. The default is 2. */
+  readonly factor?: number;
+}
+
+/** Returns the pause after this many attempts in a row: `minMs` after the first. */
+export function backoffMs({ minMs, maxMs, factor = 2 }: Backoff, attempts: number): number {
+  return Math.min(minMs * factor ** (attempts - 1), maxMs);
+}
+
 /**
- * Creates the growing pauses between retries. Half of each pause is random, so that many hosts do not retry at the same
+ * Counts the attempts of a loop. Half of each pause is random, so that many hosts do not retry at the same
  * moment.
  */
-export function createBackoff(options: { minMs: number; maxMs: number; random?: () => number }) {
+export function createBackoff(options: Backoff & { readonly random?: () => number }) {
   const random = options.random ?? Math.random;
-  let currentMs = options.minMs;
+  let attempts = 0;
   return {
-    /** Milliseconds to wait before the next try. The wait doubles up to `maxMs`, and half of it is random. */
     nextMs() {
-      const waitMs = currentMs / 2 + (currentMs / 2) * random();
-      currentMs = Math.min(currentMs * 2, options.maxMs);
-      return waitMs;
+      attempts += 1;
+      const halfMs = backoffMs(options, attempts) / 2;
+      return halfMs + halfMs * random();
     },
     reset() {
-      currentMs = options.minMs;
+      attempts = 0;
     },
   };
 }

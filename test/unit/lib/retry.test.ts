@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { createBackoff } from '../../../src/lib/retry.js';
+import { backoffMs, createBackoff } from '../../../src/lib/retry.js';
 
 const waits = (luck: number, count: number) => {
   const backoff = createBackoff({ minMs: 100, maxMs: 1000, random: () => luck });
@@ -23,4 +23,9 @@ it('spreads the retries of many hosts', () => {
   const first = Array.from({ length: 20 }, () => createBackoff({ minMs: 100, maxMs: 1000 }).nextMs());
   expect(new Set(first).size).toBeGreaterThan(10);
   for (const waitMs of first) expect(waitMs >= 50 && waitMs <= 100).toBe(true);
+});
+
+it('grows by the given factor, and stays at the maximum after any number of attempts', () => {
+  const backoff = { minMs: 100, maxMs: 1000, factor: 1.5 };
+  expect([1, 2, 3, 5000].map((attempts) => backoffMs(backoff, attempts))).toEqual([100, 150, 225, 1000]);
 });
