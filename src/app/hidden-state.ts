@@ -11,7 +11,7 @@ import { findRoleProcesses, type HostMounts } from '../dataplane/mounts/host-vie
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import { targetName } from '../dataplane/roles/role-container.js';
 import { BACKING_FILE, backingFile } from '../dataplane/pools/file/layout.js';
-import { identify } from '../dataplane/pools/file/pools.js';
+import { identify } from '../dataplane/pools/file/pool-directory.js';
 import type { Engine } from '../docker/engine.js';
 import { DeadDevices, devicesFile, hiddenBy } from '../volumes/using/dead-devices.js';
 

@@ -6,7 +6,7 @@ import { AppError } from '../errors.js';
 import { removeUnfinished, unlessMissing } from '../lib/files.js';
 import { mustRun } from './command.js';
 import { findLinkProblem, type HostPaths } from './host-paths.js';
-import { onPool } from './pools/file/pools.js';
+import { onPool } from './pools/file/pool-directory.js';
 import { VOLUME_ID } from './volume-id.js';
 
 /**

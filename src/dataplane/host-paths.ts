@@ -23,7 +23,7 @@ export interface HostPaths {
   readonly poolDisks: string;
   /** Has a file for each pool, with the ID in its marker. */
   readonly poolIds: string;
-  /** Has a file for each volume whose blocks the plugin has shared (store/file/claims.ts). */
+  /** Has a file for each volume whose blocks the plugin has shared (pools/file/claims.ts). */
   readonly poolClaims: string;
   /** Has the image of each pool that is one, or a symbolic link to it. */
   readonly poolImages: string;

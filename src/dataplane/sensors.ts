@@ -9,7 +9,7 @@ import type { Mounter } from './mounts/mounter.js';
 import { askRole } from './roles/role-client.js';
 import { targetName, initiatorName } from './roles/role-container.js';
 import { backingDirectory } from './pools/file/layout.js';
-import { diskOf, onPool } from './pools/file/pools.js';
+import { diskOf, onPool } from './pools/file/pool-directory.js';
 import { reserveOf } from './pools/pool-space.js';
 
 /** What has happened to the files of a volume. written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */

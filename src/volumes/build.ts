@@ -21,14 +21,14 @@ import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
 import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
-import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/pools/shared-pools.js';
+import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/pools/pools.js';
 import { createFileProtection } from '../dataplane/pools/file/file-protection.js';
-import { createFileStore } from '../dataplane/pools/file/file-store.js';
+import { createFileStore } from '../dataplane/pools/file/file-pool.js';
 import { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
-import type { Pools } from '../dataplane/pools/file/pool-probe.js';
-import { readPools } from '../dataplane/pools/file/pools.js';
-import { createRbdStore } from '../dataplane/pools/ceph/rbd-store.js';
-import type { Store } from '../dataplane/pools/store.js';
+import type { PoolPaths } from '../dataplane/pools/file/pool-probe.js';
+import { readPools } from '../dataplane/pools/file/pool-directory.js';
+import { createRbdStore } from '../dataplane/pools/ceph/ceph-pool.js';
+import type { Store } from '../dataplane/pools/pool.js';
 import { createTargets } from '../dataplane/vsm/container-targets.js';
 import { findServedFile } from '../dataplane/vsm/observation.js';
 import type { Engine } from '../docker/engine.js';
@@ -284,7 +284,7 @@ function buildCeph(
 
 /** These parts need each other: a pool is refused if a mount hides the file of one of its devices. */
 interface LocalPools {
-  readonly pools: Pools;
+  readonly pools: PoolPaths;
   readonly direct: Access;
   readonly hiddenFiles: HiddenFiles;
 }
@@ -301,7 +301,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
     usedReplicas: () => records.volumes().filter(isUsed).map(replicaOf),
     findOpenFile: async (id) => (await direct.observe(ctx, id)).file ?? findServedFile(ctx, roles, id),
   });
-  const pools: Pools = {
+  const pools: PoolPaths = {
     ...paths,
     letKeeperWrite: mounter.letKeeperWrite,
     letKeeperWork: mounter.letKeeperWork,

@@ -9,7 +9,7 @@ import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
 import type { FileProtection } from '../dataplane/pools/file/file-protection.js';
 import type { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
-import type { Store } from '../dataplane/pools/store.js';
+import type { Store } from '../dataplane/pools/pool.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../cluster/inventory/inventory.js';

@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 import { connect, createServer, type TLSSocket } from 'node:tls';
 import { test } from 'vitest';
 import type { Certificates } from '../../src/cluster/certificates/certificates.js';
-import type { Replica } from '../../src/dataplane/pools/store.js';
+import type { Replica } from '../../src/dataplane/pools/pool.js';
 import { pullReplica } from '../../src/volumes/storing/replica-transfers.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { OTHER_HOST, startReplicaLinks } from '../support/replica-links.js';

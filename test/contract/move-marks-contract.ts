@@ -1,8 +1,8 @@
-/** What the `MoveMarks` of each store must do. See store.test.ts for the adapters that pass it. */
+/** What the `MoveMarks` of each store must do. See pool.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { Replica, Store } from '../../src/dataplane/pools/store.js';
-import type { StoreUnderTest } from './store-contract.js';
+import type { Replica, Store } from '../../src/dataplane/pools/pool.js';
+import type { StoreUnderTest } from './pool-contract.js';
 
 export function describeMoveMarks(
   name: string,

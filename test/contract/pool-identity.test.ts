@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
 import {
   identifyBacking,
   inodeOf,
@@ -16,7 +16,7 @@ import {
   releaseFile,
 } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';
-import { LostDataError, type Replica, type Store } from '../../src/dataplane/pools/store.js';
+import { LostDataError, type Replica, type Store } from '../../src/dataplane/pools/pool.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { storeMounter } from '../fakes/mounter.js';

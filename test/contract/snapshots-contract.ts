@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { SnapshotLabel } from '../../src/dataplane/pools/snapshots.js';
-import type { Replica, ReplicaKey, Store } from '../../src/dataplane/pools/store.js';
+import type { Replica, ReplicaKey, Store } from '../../src/dataplane/pools/pool.js';
 
 /** A store with a pool, and what can happen to its data. `write` may return a promise. */
 export interface SnapshotsUnderTest {

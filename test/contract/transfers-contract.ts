@@ -1,7 +1,7 @@
 /** What the `Transfers` of each store must do. See snapshots.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { Replica } from '../../src/dataplane/pools/store.js';
+import type { Replica } from '../../src/dataplane/pools/pool.js';
 import type { Pass } from '../../src/dataplane/pools/transfers.js';
 import { ignore, labelOf, type SnapshotsUnderTest } from './snapshots-contract.js';
 

@@ -10,11 +10,11 @@ import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/acce
 import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-directory.js';
 import type { FileProtection } from '../../src/dataplane/pools/file/file-protection.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/vsm/targets.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeFreezer, type FreezeWorld } from './freezer.js';
-import { createFakeStore, replacedError, type StoreWorld } from './store.js';
+import { createFakeStore, replacedError, type StoreWorld } from './pool.js';
 
 /** The product asks the kernel about devices by name, so these names must not exist on any machine. */
 export const fakeDevice = (index: number): string => `/dev/loop-of-a-test${String(index)}`;

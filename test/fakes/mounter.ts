@@ -1,7 +1,7 @@
 /** Stands in for the program openebs-mounter in tests of the file store. It passes contract/mounter-contract.ts. */
 import { access } from 'node:fs/promises';
 import { mustRun } from '../../src/dataplane/command.js';
-import type { FileStoreOptions } from '../../src/dataplane/pools/file/file-store.js';
+import type { FileStoreOptions } from '../../src/dataplane/pools/file/file-pool.js';
 
 /** Knows no loop devices. */
 export const storeMounter: FileStoreOptions['mounter'] = {

@@ -3,12 +3,12 @@
  * only the core keeps them apart.
  */
 import type { Access } from '../../src/dataplane/access/access.js';
-import { addSharedPools, type PoolAdapters } from '../../src/dataplane/pools/shared-pools.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import { addSharedPools, type PoolAdapters } from '../../src/dataplane/pools/pools.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeDataPlane, type FakeDataPlane, fakeDevice, type World } from './data-plane.js';
 import type { Effect } from './snapshots.js';
-import { createFakeStore } from './store.js';
+import { createFakeStore } from './pool.js';
 
 export const SHARED_POOL = 'shared';
 

@@ -9,7 +9,7 @@ import {
   type Snapshots,
   takenName,
 } from '../../src/dataplane/pools/snapshots.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import { AppError } from '../../src/errors.js';
 
 /** What the snapshots keep, and what they need of the store. Tests change it to cause faults. */

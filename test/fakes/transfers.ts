@@ -3,7 +3,7 @@ import { Duplex, PassThrough, Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import type { Ctx } from '../../src/context.js';
 import { missingSnapshot } from '../../src/dataplane/pools/snapshots.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import {
   incompleteTransfer,
   occupiedPool,

@@ -14,7 +14,7 @@ import { updateVolume } from '../../src/volumes/requests/update.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
-import { DISK_BYTES } from './store.js';
+import { DISK_BYTES } from './pool.js';
 import { UndoCluster } from './undo-cluster.js';
 import { ctx } from './volume-host.js';
 

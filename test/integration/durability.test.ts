@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as keeperJobs from '../../src/dataplane/pools/file/keeper-jobs.js';
 import * as transferJobs from '../../src/dataplane/pools/file/transfer-jobs.js';
-import type { Replica, Store } from '../../src/dataplane/pools/store.js';
+import type { Replica, Store } from '../../src/dataplane/pools/pool.js';
 import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { removeDurably, writeFileAtomic } from '../../src/lib/files.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';

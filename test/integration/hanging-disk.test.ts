@@ -14,7 +14,7 @@ import { isDeviceInUse } from '../../src/dataplane/access/access.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from '../support/keeper.js';

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { reserveOf } from '../../src/dataplane/pools/pool-space.js';
 import type { Progress } from '../../src/dataplane/pools/snapshots.js';
-import { LostDataError, type Replica } from '../../src/dataplane/pools/store.js';
+import { LostDataError, type Replica } from '../../src/dataplane/pools/pool.js';
 import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';
 import { waitFor } from '../support/exec.js';

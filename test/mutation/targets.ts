@@ -76,7 +76,7 @@ export const TARGETS: readonly Target[] = [
     tests: [
       'unit/dataplane/pools',
       'unit/lib/files',
-      'contract/store.test.ts',
+      'contract/pool.test.ts',
       'contract/snapshots.test.ts',
       'integration/durability',
       'integration/snapshot-files',

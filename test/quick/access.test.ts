@@ -9,7 +9,7 @@ import { createDirectAccess } from '../../src/dataplane/access/direct-access.js'
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createIscsiAccess } from '../../src/dataplane/access/iscsi-access.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { rejectReplaced } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';

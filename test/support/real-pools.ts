@@ -19,10 +19,10 @@ import { afterAll, beforeAll } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
 import { backingFile } from '../../src/dataplane/pools/file/layout.js';
-import type { Pools } from '../../src/dataplane/pools/file/pool-probe.js';
-import type { ReplicaKey, Store } from '../../src/dataplane/pools/store.js';
+import type { PoolPaths } from '../../src/dataplane/pools/file/pool-probe.js';
+import type { ReplicaKey, Store } from '../../src/dataplane/pools/pool.js';
 import { attempt } from '../../src/lib/attempt.js';
 import { createLog } from '../../src/log.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from './keeper.js';
@@ -39,7 +39,7 @@ export class PoolHost {
   readonly root = mkdtempSync(join(tmpdir(), 'pools-'));
   readonly paths = createHostPaths(this.root, '/mnt');
   readonly mounter = createMounter(this.ctx, this.paths);
-  readonly pools: Pools = {
+  readonly pools: PoolPaths = {
     ...this.paths,
     letKeeperWork: this.mounter.letKeeperWork,
     letKeeperWrite: this.mounter.letKeeperWrite,
@@ -70,7 +70,7 @@ export class PoolHost {
   /** Returns the store of a plugin that has just started. `beforeJob` runs after all checks, just before the keeper gets a job. */
   startStore(beforeJob?: (job: string) => void): Store {
     const { mounter } = this;
-    const letKeeperWork: Pools['letKeeperWork'] = (job, directory, file) => {
+    const letKeeperWork: PoolPaths['letKeeperWork'] = (job, directory, file) => {
       beforeJob?.(job);
       return mounter.letKeeperWork(job, directory, file);
     };

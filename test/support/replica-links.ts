@@ -1,7 +1,7 @@
 /** Two real links on loopback, over which one store pulls the replicas of its own pools as if another host had them. */
 import { join } from 'node:path';
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { type PullDeps, serveReplicas } from '../../src/volumes/storing/replica-transfers.js';
 import { freePort } from './free-ports.js';

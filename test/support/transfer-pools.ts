@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { Duplex, Transform } from 'node:stream';
 import { afterEach, beforeAll, expect, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { Replica } from '../../src/dataplane/pools/store.js';
+import type { Replica } from '../../src/dataplane/pools/pool.js';
 import { hookFailPoints } from '../../src/lib/fail-points.js';
 import { pullReplica } from '../../src/volumes/storing/replica-transfers.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';

@@ -22,7 +22,7 @@ import type { Engine } from '../../docker/engine.js';
 import { createEngineSwarm } from '../../docker/swarm.js';
 import { hostPort } from '../../lib/addresses.js';
 import type { HostLink } from '../../cluster/link/host-link.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../../cluster/state/keys.js';

@@ -2,7 +2,7 @@
 import type { ObservedMessage, RegistryMessage } from '../../admin/messages.js';
 import type { Ctx } from '../../context.js';
 import type { DiskWatch } from '../../dataplane/disk-watch.js';
-import { readPools } from '../../dataplane/pools/file/pools.js';
+import { readPools } from '../../dataplane/pools/file/pool-directory.js';
 import type { Engine } from '../../docker/engine.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { EventStream } from '../../docker/event-stream.js';

@@ -49,7 +49,7 @@ export interface Device {
   readonly state: 'absent' | 'starting' | 'ready' | 'draining' | 'failed' | 'silent';
   /** Path of the block device while it is usable: ready or draining. */
   readonly path: string | null;
-  /** Identifies the backing file that a direct device uses (store/file/identity.ts), if known. */
+  /** Identifies the backing file that a direct device uses (pools/file/identity.ts), if known. */
   readonly file?: string | undefined;
   /** Epoch of the attachment that the device belongs to; null if there is no device, or if the epoch is unknown. */
   readonly epoch: number | null;

@@ -12,9 +12,9 @@ import { reportsErrno } from '../command.js';
 import { CannotOpenError, type Mounter, type OpenDevice } from '../mounts/mounter.js';
 import { releaseFile, holdFile, isBackingFile } from '../pools/file/identity.js';
 import { backingFile } from '../pools/file/layout.js';
-import { probePool, type Pools } from '../pools/file/pool-probe.js';
+import { probePool, type PoolPaths } from '../pools/file/pool-probe.js';
 import { GUARD_BYTES } from '../pools/file/other-devices.js';
-import { findPool } from '../pools/file/pools.js';
+import { findPool } from '../pools/file/pool-directory.js';
 import { readAttribute } from '../sysfs.js';
 import {
   type Access,
@@ -28,7 +28,7 @@ import {
 /** What direct access needs from the host. */
 export interface DirectAccessOptions {
   readonly mounter: Pick<Mounter, 'attach' | 'cutOff' | 'fileOf' | 'growDevice'>;
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   /** Returns the pool in which a mount hides this file of the volume, if there is one. */
   readonly findHiddenPool?: (volumeId: string, file: string) => Promise<string | undefined>;
 }
@@ -113,7 +113,7 @@ interface KnownDevice {
   readonly device: string;
   /** Tells the device from a later one with the same name (`sequenceOf`). */
   readonly sequence: string;
-  /** Identifies the file that the device uses (store/file/identity.ts); undefined if unknown. */
+  /** Identifies the file that the device uses (pools/file/identity.ts); undefined if unknown. */
   readonly file: string | undefined;
   /**
    * Undefined until `find` has searched for it. It ignores volumes without a pool on this host: if several hosts run in containers
@@ -129,7 +129,7 @@ interface KnownDevice {
 /** Finds the direct devices of this host's volumes. */
 class KnownDevices {
   readonly #mounter: DirectAccessOptions['mounter'];
-  readonly #paths: Pools;
+  readonly #paths: PoolPaths;
   readonly #findHiddenPool: DirectAccessOptions['findHiddenPool'];
   /** The devices by volume ID. One that is gone stays until `release`. None is missing, because only this process creates them. */
   #all: Promise<Map<string, KnownDevice>> | null = null;

@@ -9,7 +9,7 @@ import type { HostPaths } from '../host-paths.js';
 import { askRole } from '../roles/role-client.js';
 import { initiatorName, type RoleContainers } from '../roles/role-container.js';
 import { imageOf } from '../pools/ceph/names.js';
-import { LostDataError } from '../pools/store.js';
+import { LostDataError } from '../pools/pool.js';
 import { type Access, type Device, type DeviceSpec, LaterEpochError } from './access.js';
 import { createInitiatorAccess, type InitiatorOptions, type Protocol } from './initiators.js';
 

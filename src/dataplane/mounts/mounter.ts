@@ -29,7 +29,7 @@ export interface OpenDevice {
 }
 
 interface LoopFile {
-  /** Identifies the file, as in store/file/identity.ts. */
+  /** Identifies the file, as in pools/file/identity.ts. */
   readonly identity: string;
   /** Undefined for devices of other programs. */
   readonly volumeId?: string;
@@ -88,7 +88,7 @@ interface FileMeasure {
 
 /** The lock of a writer on a backing file. Disposing of it unlocks the file. */
 export interface FileLock extends AsyncDisposable {
-  /** Identifies the file, as in store/file/identity.ts. */
+  /** Identifies the file, as in pools/file/identity.ts. */
   readonly identity: string;
 }
 

@@ -1,4 +1,4 @@
-/** What the contracts of a store (store.ts, snapshots.ts) say about the data of a volume. */
+/** What the contracts of a store (pool.ts, snapshots.ts) say about the data of a volume. */
 
 /** Which pools a list covers. `host` leaves out the shared ones, so that work on a pool of this host never waits for them. */
 export type PoolScope = 'all' | 'host';

@@ -33,7 +33,7 @@ const reportedStatus = z.looseObject({
   /** Target: the name under which tgtd has opened its file. */
   opened: z.string().nullish(),
   /**
-   * Target: identifies disk.img in the directory that it had at its start, as in store/file/identity.ts. Empty: there is none, or the
+   * Target: identifies disk.img in the directory that it had at its start, as in pools/file/identity.ts. Empty: there is none, or the
    * target serves a deleted file. Null: unknown.
    */
   file: z

@@ -13,7 +13,7 @@ import {
   removeSecondName,
 } from '../pools/file/identity.js';
 import { requireDisk } from '../pools/file/pool-identity.js';
-import { type Pools, probePool } from '../pools/file/pool-probe.js';
+import { type PoolPaths, probePool } from '../pools/file/pool-probe.js';
 import { verify } from '../pools/file/verification.js';
 import { Keeper } from './keeper.js';
 import {
@@ -110,7 +110,7 @@ async function prepare(
 
 /** An initiator keeps the file that it has written to, whatever has happened to the backing file. A new one gets only valid data. */
 async function chooseFile(
-  paths: Pools,
+  paths: PoolPaths,
   spec: TargetSpec,
   { status, served }: DetailedObservation,
 ): Promise<ServedFile> {
@@ -131,7 +131,7 @@ async function chooseFile(
 }
 
 /** Call it while the target runs with this spec: its lock on the file then proves that no device uses the second name. */
-async function releaseIfUnused(ctx: Ctx, paths: Pools, spec: TargetSpec): Promise<void> {
+async function releaseIfUnused(ctx: Ctx, paths: PoolPaths, spec: TargetSpec): Promise<void> {
   if (spec.admit !== null) return;
   await removeSecondName(paths, spec).catch((err: unknown) => {
     ctx.log.debug({ volume: spec.volume, err }, 'cannot remove the second name of the backing file');
@@ -177,7 +177,11 @@ async function recreate(
 }
 
 /** `before`: the target that served the former disk. A complete copy of that disk can be used at once. */
-async function markIfOlderDisk(paths: Pools, spec: TargetSpec, before: DetailedObservation): Promise<void> {
+async function markIfOlderDisk(
+  paths: PoolPaths,
+  spec: TargetSpec,
+  before: DetailedObservation,
+): Promise<void> {
   const { admitted, changed, file } = before.status ?? {};
   const isServing = typeof admitted === 'string';
   if (!isServing && spec.admit?.chapUser !== before.lastAccount) return;

@@ -6,7 +6,7 @@ import { SLEEP_MARKER, specHashOf, type RoleObservation } from '../roles/role-di
 import { hasLostFile, identifyBacking, isOverwritten, readBackingSize } from '../pools/file/identity.js';
 import { BACKING_FILE, backingDirectory } from '../pools/file/layout.js';
 import { findOtherDevice } from '../pools/file/other-devices.js';
-import type { ReplicaKey } from '../pools/store.js';
+import type { ReplicaKey } from '../pools/pool.js';
 import { readServed, type ServedRecord } from './served-record.js';
 import { servesInitiator, type TargetOptions, targetRoleSpec } from './target-container.js';
 import type { CanRecreate, TargetObservation, TargetSpec } from './targets.js';

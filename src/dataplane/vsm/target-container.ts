@@ -4,13 +4,13 @@ import type { Mounter } from '../mounts/mounter.js';
 import { type RoleContainer, type RoleContainers, targetName } from '../roles/role-container.js';
 import type { RoleSpec } from '../roles/role-directory.js';
 import { BACKING_FILE, backingDirectory } from '../pools/file/layout.js';
-import type { Pools } from '../pools/file/pool-probe.js';
+import type { PoolPaths } from '../pools/file/pool-probe.js';
 import type { Admission, TargetSpec } from './targets.js';
 
 /** What is needed to run the targets of this host. */
 export interface TargetOptions {
   readonly roles: RoleContainers;
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'fileOf'>;
   readonly cluster: string;
   /** Name of the image of this version of the plugin. */

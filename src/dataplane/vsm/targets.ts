@@ -1,7 +1,7 @@
 /** The contract of the targets of this host. container-targets.ts implements it. */
 import type { Ctx } from '../../context.js';
 import type { RoleObservation } from '../roles/role-directory.js';
-import type { Replica, ReplicaKey } from '../pools/store.js';
+import type { Replica, ReplicaKey } from '../pools/pool.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {

@@ -8,7 +8,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
-import { LostDataError } from '../../dataplane/pools/store.js';
+import { LostDataError } from '../../dataplane/pools/pool.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

@@ -8,7 +8,7 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
 import { few } from '../../lib/text.js';

@@ -11,7 +11,7 @@ import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import { prepareClone } from '../../dataplane/file-systems/cloned.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
-import type { ReplicaKey } from '../../dataplane/pools/store.js';
+import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError, hasCode } from '../../errors.js';

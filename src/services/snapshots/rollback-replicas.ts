@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { ExchangedSnapshot, Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
-import { LostDataError } from '../../dataplane/pools/store.js';
+import { LostDataError } from '../../dataplane/pools/pool.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';

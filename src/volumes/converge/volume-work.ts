@@ -1,7 +1,7 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
 import { EventEmitter, on } from 'node:events';
 import { type Ctx, withDeadline } from '../../context.js';
-import { LostDataError } from '../../dataplane/pools/store.js';
+import { LostDataError } from '../../dataplane/pools/pool.js';
 import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

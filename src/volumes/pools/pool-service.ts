@@ -10,7 +10,7 @@ import { findMemoryProblems } from '../../dataplane/pools/file/disks/memory.js';
 import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
 import { sourceFile } from '../../dataplane/pools/file/disks/sources.js';
 import { MIN_POOL_BYTES } from '../../dataplane/pools/file/disks/xfs.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';

@@ -1,7 +1,7 @@
 /** Checks the names of volumes, creates their IDs, iSCSI names and attachments, and reads their replicas. */
 import { createHash, randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Replica } from '../../dataplane/pools/store.js';
+import type { Replica } from '../../dataplane/pools/pool.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';

@@ -8,7 +8,7 @@
  */
 import type { Space } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { ReplicaUsage } from '../../dataplane/pools/store.js';
+import type { ReplicaUsage } from '../../dataplane/pools/pool.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {

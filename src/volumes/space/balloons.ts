@@ -12,7 +12,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat, unlessAborted } from '../../lib/sleep.js';

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/pools/pool-space.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import { AppError } from '../../errors.js';
 import { reuseFor } from '../../lib/reuse.js';
 import { unlessAborted } from '../../lib/sleep.js';

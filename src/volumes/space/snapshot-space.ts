@@ -9,7 +9,7 @@ import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/pools/cla
 import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/pools/pool-space.js';
 import type { Replica, ReplicaKey } from '../../dataplane/pools/replica.js';
 import type { Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize } from '../../lib/size.js';

@@ -8,7 +8,7 @@
  *   volume, whatever the records say.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope } from '../../dataplane/pools/store.js';
+import type { PoolScope } from '../../dataplane/pools/pool.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';

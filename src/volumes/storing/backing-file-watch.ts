@@ -1,6 +1,6 @@
 /** Notices what other programs do to the backing files of volumes in use, long before the next regular check. */
 import type { Ctx } from '../../context.js';
-import type { ReplicaKey } from '../../dataplane/pools/store.js';
+import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

@@ -1,6 +1,6 @@
 /** Finds out what is wrong with the data of a volume that this host stores. */
 import type { Ctx } from '../../context.js';
-import { LostDataError } from '../../dataplane/pools/store.js';
+import { LostDataError } from '../../dataplane/pools/pool.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';

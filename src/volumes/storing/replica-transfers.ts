@@ -4,7 +4,7 @@ import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Replica } from '../../dataplane/pools/replica.js';
 import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import type { Destination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';

@@ -1,6 +1,6 @@
 /** Decides when a disk needs space from its trash, and which volumes go for it. Pure functions. */
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { TrashedReplica } from '../../dataplane/pools/store.js';
+import type { TrashedReplica } from '../../dataplane/pools/pool.js';
 import { formatSize } from '../../lib/size.js';
 
 /** The space that writes need from the trash. Space that is only promised is no reason for a demand. */

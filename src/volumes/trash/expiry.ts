@@ -4,7 +4,7 @@
  */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
-import type { TrashedReplica } from '../../dataplane/pools/store.js';
+import type { TrashedReplica } from '../../dataplane/pools/pool.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 
 /** One stay in the trash. A volume that is restored and removed again begins another one. */

@@ -8,7 +8,7 @@
  * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/pools/store.js';
+import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/pools/pool.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type Deletion, records as codecs } from '../../cluster/state/records.js';

@@ -3,7 +3,7 @@
  * of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/pools/store.js';
+import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { type Deletion, records as codecs } from '../../cluster/state/records.js';

@@ -9,7 +9,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/pools/store.js';
+import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';

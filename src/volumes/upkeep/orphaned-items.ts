@@ -12,7 +12,7 @@ import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { type RoleContainers, targetName, parseRoleName } from '../../dataplane/roles/role-container.js';
 import { COPY_OUT } from '../../dataplane/pools/file/identity.js';
 import { BACKING_FILE, movedDirectory, snapshotsDirectory } from '../../dataplane/pools/file/layout.js';
-import type { Store } from '../../dataplane/pools/store.js';
+import type { Store } from '../../dataplane/pools/pool.js';
 import type { Targets } from '../../dataplane/vsm/targets.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';

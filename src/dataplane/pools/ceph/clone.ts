@@ -6,7 +6,7 @@ import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { type CloneSource, missingSnapshot } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import { imageOf, type RbdSnapshot } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import { type RbdPools, rejectThick } from './rbd-pools.js';

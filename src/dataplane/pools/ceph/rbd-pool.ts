@@ -14,7 +14,7 @@ import {
   poolArguments,
 } from './client/ceph.js';
 import { FLAGS_QUERY, flagsOf, fullnessOf } from './client/full.js';
-import { LostDataError } from '../store.js';
+import { LostDataError } from '../pool.js';
 import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } from './names.js';
 
 /** Whatever the cluster's defaults are. One writer needs the lock, clones need layering, and a move finds the holes with fast-diff. */

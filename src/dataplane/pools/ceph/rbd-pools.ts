@@ -5,7 +5,7 @@ import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { sleep, unlessAborted } from '../../../lib/sleep.js';
 import { type PoolDisk, reserveOf } from '../pool-space.js';
-import type { Release, Replica } from '../store.js';
+import type { Release, Replica } from '../pool.js';
 import type { ImageKind, VolumeImage } from './names.js';
 import { type RbdDeps, RbdPool } from './rbd-pool.js';
 

@@ -15,7 +15,7 @@ import {
   type SnapshotLabel,
   type Snapshots,
 } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import { clone, findSnapshots, prepareImage, requireSnapshot } from './clone.js';
 import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';

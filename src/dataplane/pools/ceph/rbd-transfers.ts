@@ -9,7 +9,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { ClaimedBytes } from '../claims.js';
 import type { Snapshot } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import {
   type Destination,
   incompleteTransfer,

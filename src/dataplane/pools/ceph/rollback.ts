@@ -7,7 +7,7 @@
  */
 import { failPoint } from '../../../lib/fail-points.js';
 import { type Rollback, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
-import type { Replica } from '../store.js';
+import type { Replica } from '../pool.js';
 import { requireSnapshot } from './clone.js';
 import { formatSnapshotName, imageOf, type RbdSnapshot } from './names.js';
 import type { ImageState, RbdPool } from './rbd-pool.js';

@@ -5,7 +5,7 @@
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { RecentMap } from '../../../lib/recent-map.js';
-import { LostDataError, type ReplicaKey, type TrashedReplica } from '../store.js';
+import { LostDataError, type ReplicaKey, type TrashedReplica } from '../pool.js';
 import { imageOf, type VolumeImage } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';

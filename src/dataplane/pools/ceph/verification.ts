@@ -2,7 +2,7 @@
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { movedAway } from '../move-marks.js';
-import { FORGET, LostDataError, type Replica, type ReplicaKey } from '../store.js';
+import { FORGET, LostDataError, type Replica, type ReplicaKey } from '../pool.js';
 import { imageOf } from './names.js';
 import { type ImageState, type RbdPool, unlessAbsent } from './rbd-pool.js';
 

@@ -1,5 +1,5 @@
 /**
- * Counts the blocks that backing files share (store/claims.ts), but only of volumes that have had an instant snapshot or are a clone.
+ * Counts the blocks that backing files share (pools/claims.ts), but only of volumes that have had an instant snapshot or are a clone.
  * Otherwise snapshots of the whole disk by another program would take the free space from users who have never asked for that.
  */
 import { mkdir, readdir, readFile, rm, stat, statfs } from 'node:fs/promises';
@@ -13,16 +13,16 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import type { BlockCounts, Claim, ClaimedBytes, Claims } from '../claims.js';
 import type { ReplicaKey } from '../replica.js';
-import type { TrashedReplica } from '../store.js';
+import type { TrashedReplica } from '../pool.js';
 import { backingDirectory, backingFile, snapshotsDirectory } from './layout.js';
 import { ledgerOf, type PoolLedger } from './ledger.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { BTRFS_MAGIC, onPool, XFS_MAGIC } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { BTRFS_MAGIC, onPool, XFS_MAGIC } from './pool-directory.js';
 import { allocatedBytesOf } from './usage.js';
 
 /** What the claims need from the host. */
 export interface FileClaimsOptions {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'countBlocks' | 'unshareSingleBlocks'>;
 }
 

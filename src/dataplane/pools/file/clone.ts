@@ -8,20 +8,20 @@ import { syncPath } from '../../../lib/files.js';
 import { formatSize } from '../../../lib/size.js';
 import { rejectNewVolumeInMemory } from './disks/memory.js';
 import type { CloneSource } from '../snapshots.js';
-import type { Replica } from '../store.js';
+import type { Replica } from '../pool.js';
 import { readBackingSize } from './identity.js';
 import { copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { checkPool } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { checkPool } from './pool-directory.js';
 import { createReplicaDirectory } from './replica-directory.js';
 import { findData } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
 
 /** What a clone is made with. */
 export interface CloneParts {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly staging: StagingArea;
 }
 
@@ -63,7 +63,11 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
   await failPoint('after clone rename');
 }
 
-async function findSource(paths: Pools, replica: Replica, { origin, name }: CloneSource): Promise<string> {
+async function findSource(
+  paths: PoolPaths,
+  replica: Replica,
+  { origin, name }: CloneSource,
+): Promise<string> {
   if (origin.pool !== replica.pool)
     throw new AppError(
       'invalid_argument',

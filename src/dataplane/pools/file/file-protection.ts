@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import {
   identifyBacking,
   rejectReplaced,
@@ -15,7 +15,7 @@ import {
 } from './identity.js';
 import { backingFile } from './layout.js';
 import { createGuards, rejectOtherDevice } from './other-devices.js';
-import type { Pools } from './pool-probe.js';
+import type { PoolPaths } from './pool-probe.js';
 
 /**
  * Notices and prevents what other programs do to backing files. `openFile` identifies the file that the containers of the volume use
@@ -49,7 +49,7 @@ export interface FileProtection {
 
 /** Creates the protection for the backing files in the pools of this host. */
 export function createFileProtection(
-  paths: Pools,
+  paths: PoolPaths,
   mounter: Pick<Mounter, 'fileOf' | 'guard'>,
 ): FileProtection {
   const setGuard = createGuards(mounter);
@@ -75,7 +75,7 @@ export function createFileProtection(
   };
 }
 
-async function isCovered({ rejectCovered }: Pools, pool: string): Promise<boolean> {
+async function isCovered({ rejectCovered }: PoolPaths, pool: string): Promise<boolean> {
   try {
     await rejectCovered?.(pool);
     return false;

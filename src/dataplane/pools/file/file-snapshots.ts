@@ -19,12 +19,12 @@ import {
   type SnapshotLabel,
   type Snapshots,
 } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import { clone } from './clone.js';
 import { type Copy, copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import { checkPool, onPool, requireDirectory } from './pools.js';
+import { checkPool, onPool, requireDirectory } from './pool-directory.js';
 import {
   buildNextData,
   dropPendingRollbacks,

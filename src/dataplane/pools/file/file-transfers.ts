@@ -13,7 +13,7 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { rejectPoolInMemory } from './disks/memory.js';
 import type { ClaimedBytes } from '../claims.js';
 import type { Snapshot } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import {
   type Destination,
   occupiedPool,
@@ -33,8 +33,8 @@ import { DIGESTS_FILE, IncomingFiles } from './incoming-files.js';
 import { copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile, volumeOfIncoming } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { checkPool, onPool, readFromPool, requireDirectory } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { checkPool, onPool, readFromPool, requireDirectory } from './pool-directory.js';
 import { findData, readSnapshots } from './snapshot-files.js';
 import { receiveFile, sendFile } from './transfer-jobs.js';
 import { findInTrash } from './trash.js';
@@ -43,7 +43,7 @@ import type { StagingArea } from './staging.js';
 
 /** What transfers work with. */
 export interface TransferParts {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly mounter: SnapshotMounter;
   readonly staging: StagingArea;
   readonly claims: Pick<FileClaims, 'count'>;

@@ -6,10 +6,10 @@ import { unlessMissing } from '../../../lib/files.js';
 import { SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import type { HostPaths } from '../../host-paths.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { isBackingFile } from './identity.js';
 import { backingDirectory, snapshotsDirectory } from './layout.js';
-import { readFromPool } from './pools.js';
+import { readFromPool } from './pool-directory.js';
 
 /** The plugin and the target keep only small notes beside the backing file. */
 const MAX_NOTE_BYTES = 2 ** 20;

@@ -7,10 +7,10 @@ import { AppError } from '../../../errors.js';
 import { writeFileAtomic } from '../../../lib/files.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import type { Replica, ReplicaKey } from '../pool.js';
 import { backingFile, generationFile } from './layout.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { onPool, poolError } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { onPool, poolError } from './pool-directory.js';
 
 const NUMBER = /^[1-9]\d{0,14}$/;
 const NUMBER_BYTES = 32;
@@ -51,7 +51,7 @@ export async function createGeneration(paths: HostPaths, replica: ReplicaKey): P
 }
 
 /** Gives the data a generation above its own and above that of the records, and returns it. It survives a power failure. */
-export async function raiseGeneration(paths: Pools, replica: Replica): Promise<number> {
+export async function raiseGeneration(paths: PoolPaths, replica: Replica): Promise<number> {
   const { pool } = replica;
   const generation = Math.max(await readPlausibleGeneration(paths, replica), replica.generation) + 1;
   await probePool(paths, pool, 'sync');

@@ -17,7 +17,7 @@ import { attempt } from '../../../lib/attempt.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { HostMounts } from '../../mounts/host-view.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { identifyBacking } from './identity.js';
 import { backingFile } from './layout.js';
 

@@ -19,11 +19,11 @@ import { unlessMissing, exists } from '../../../lib/files.js';
 import { hasEntry, openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { deviceNumbers } from '../../sysfs.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { readGeneration, readNumber } from './generation.js';
 import { BACKING_FILE, backingFile, backingDirectory } from './layout.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { onPool, identify } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { onPool, identify } from './pool-directory.js';
 
 const USED_FILE = /^used-(\d+)\.img$/;
 /**
@@ -112,7 +112,7 @@ export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Prom
 
 /** Lets the plugin change the backing file through its second name, because a change through disk.img counts as a foreign write. */
 export async function withSecondName(
-  paths: Pools,
+  paths: PoolPaths,
   volume: ReplicaKey,
   change: (file: string) => Promise<void>,
 ): Promise<void> {
@@ -151,7 +151,7 @@ export function releaseFile(
  * stop them. `openFile`: identifies the file that they use; empty: a deleted one.
  */
 export async function markOutdated(
-  paths: Pools,
+  paths: PoolPaths,
   { pool, volumeId }: ReplicaKey,
   openFile: string,
 ): Promise<void> {
@@ -190,7 +190,7 @@ export function isUsedBy(
 }
 
 /** Refuses the next user until somebody has restored the file. Does nothing if the volume's directory is gone. */
-export async function markOverwritten(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
+export async function markOverwritten(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
   await onPool(pool, () => unlessMissing(writeMarker(paths, { pool, volumeId }, OVERWRITTEN)));
 }
@@ -219,7 +219,7 @@ async function hasMarker(paths: HostPaths, replica: ReplicaKey, name: string): P
 }
 
 /** Gives the backing file its second name for a new initiator, and returns the name that its target is to open. */
-export async function holdForTarget(paths: Pools, replica: ReplicaKey): Promise<string> {
+export async function holdForTarget(paths: PoolPaths, replica: ReplicaKey): Promise<string> {
   const identity = await identifyBacking(paths, replica);
   if (identity !== null && (await isUsedBy(paths, replica, identity))) return secondName(inodeOf(identity));
   await probePool(paths, replica.pool);
@@ -227,7 +227,11 @@ export async function holdForTarget(paths: Pools, replica: ReplicaKey): Promise<
 }
 
 /** Returns the name of the file that an initiator has written to. It must never get another one, even if its own is missing. */
-export async function findUsedName(paths: Pools, replica: ReplicaKey, { inode }: LastUse): Promise<string> {
+export async function findUsedName(
+  paths: PoolPaths,
+  replica: ReplicaKey,
+  { inode }: LastUse,
+): Promise<string> {
   const isBacking = inodeOf(await identifyBacking(paths, replica)) === inode;
   return isBacking ? holdForTarget(paths, replica) : secondName(inode);
 }
@@ -249,7 +253,7 @@ export async function hasLostFile(
 }
 
 /** Refuses the next user if disk.img lacks the last writes of an initiator that has lost its file. A complete copy has them. */
-export async function markIfOlder(paths: Pools, replica: ReplicaKey, last: LastUse): Promise<void> {
+export async function markIfOlder(paths: PoolPaths, replica: ReplicaKey, last: LastUse): Promise<void> {
   const isCurrent = (found: BigIntStats) => isAsLeft(found, last) || hasChangedLater(found, last);
   if (isCurrent(await statBacking(paths, replica))) return;
   await probePool(paths, replica.pool);
@@ -293,7 +297,7 @@ function changedAtOf({ mtimeMs }: BigIntStats): number {
 }
 
 /** Removes the second name of the backing file. Keeps those of other files, which may be the only copy of their data. Nobody may use the volume. */
-export async function removeSecondName(paths: Pools, volume: ReplicaKey): Promise<void> {
+export async function removeSecondName(paths: PoolPaths, volume: ReplicaKey): Promise<void> {
   const file = paths.view(backingFile(paths, volume));
   const identity = await identifyBacking(paths, volume);
   if (identity === null || !(await isUsedBy(paths, volume, identity))) return;

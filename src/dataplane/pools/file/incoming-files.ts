@@ -13,13 +13,13 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { removeUnfinished, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { Snapshot } from '../snapshots.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { incompleteTransfer, occupiedPool } from '../transfers.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { backingDirectory, generationFile, incomingDirectory, snapshotsDirectory } from './layout.js';
 import { markPool } from './pool-identity.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { readFromPool } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { readFromPool } from './pool-directory.js';
 import { overwriteInPlace } from './replica-directory.js';
 import {
   description,
@@ -35,7 +35,7 @@ export const DIGESTS_FILE = 'digests';
 
 /** The directories of one incoming replica. All paths are those of the plugin. */
 export class IncomingFiles {
-  readonly #paths: Pools;
+  readonly #paths: PoolPaths;
   readonly #replica: ReplicaKey;
   readonly #root: string;
   readonly #snapshots: string;
@@ -43,7 +43,7 @@ export class IncomingFiles {
   /** The directory of the live data. */
   readonly data: string;
 
-  constructor(paths: Pools, replica: ReplicaKey) {
+  constructor(paths: PoolPaths, replica: ReplicaKey) {
     this.#paths = paths;
     this.#replica = replica;
     this.#root = paths.view(incomingDirectory(paths, replica));

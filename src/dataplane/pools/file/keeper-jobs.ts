@@ -11,8 +11,8 @@ import { readLine } from '../../roles/role-client.js';
 import { KEEPER_NAME } from '../../roles/role-container.js';
 import { reserveOf } from '../pool-space.js';
 import type { Progress } from '../snapshots.js';
-import { type Pools, probePool, writeToPool } from './pool-probe.js';
-import { onPool, requireDirectory } from './pools.js';
+import { type PoolPaths, probePool, writeToPool } from './pool-probe.js';
+import { onPool, requireDirectory } from './pool-directory.js';
 
 /** What to copy. The paths are those of the plugin. */
 export interface CopyRequest {
@@ -42,7 +42,7 @@ const { EDQUOT, EFBIG, ELOOP, ENODATA, ENOSPC } = constants.errno;
  * Copies a file, and resolves when its source may change again. The copy stops when the context ends.
  * @throws `no_space` before the copy takes the reserve of the pool; `unavailable` without the keeper, or if the disk fails
  */
-export async function copyFile(ctx: Ctx, paths: Pools, request: CopyRequest): Promise<Copy> {
+export async function copyFile(ctx: Ctx, paths: PoolPaths, request: CopyRequest): Promise<Copy> {
   const { pool, source, directory, mode, leastBytes = 0 } = request;
   const reserveBytes = reserveOf(await requireDirectory(paths, pool));
   const command = `duplicate ${mode} ${String(leastBytes)} ${String(reserveBytes)}`;
@@ -89,7 +89,7 @@ function followReports(socket: Socket, { pool, progress }: CopyRequest, reserveB
 
 /** A job of the keeper in a pool, with its connection. */
 export interface Job {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly pool: string;
   readonly socket: Socket;
 }
@@ -158,7 +158,7 @@ export function noKeeper(): AppError {
  * Deletes a directory of a pool with all that it contains, however long that takes: a file system frees shared blocks one extent
  * after the other. Without the keeper, the plugin does it itself.
  */
-export async function eraseDirectory(paths: Pools, pool: string, directory: string): Promise<void> {
+export async function eraseDirectory(paths: PoolPaths, pool: string, directory: string): Promise<void> {
   if (!(await onPool(pool, () => hasEntry(directory)))) return;
   await probePool(paths, pool);
   const socket = await paths.letKeeperWork?.('erase', directory).catch(() => undefined);

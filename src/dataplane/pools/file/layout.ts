@@ -8,7 +8,7 @@ import { quote } from '../../../lib/text.js';
 import type { HostPaths } from '../../host-paths.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import type { MovedReplica } from '../move-marks.js';
-import type { ReplicaKey, TrashedReplica } from '../store.js';
+import type { ReplicaKey, TrashedReplica } from '../pool.js';
 
 /** The name of the backing file in the directory of its replica. */
 export const BACKING_FILE = 'disk.img';

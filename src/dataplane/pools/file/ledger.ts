@@ -1,4 +1,4 @@
-/** Remembers the claims on each pool (store/claims.ts), so that `diskOf` can subtract them without reading any file. */
+/** Remembers the claims on each pool (pools/claims.ts), so that `diskOf` can subtract them without reading any file. */
 import type { Claim, ClaimedBytes } from '../claims.js';
 
 /** A claim that has not been released. */

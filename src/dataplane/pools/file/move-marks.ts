@@ -1,5 +1,5 @@
 /**
- * The marks of moves in the file store (store/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
+ * The marks of moves in the file store (pools/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
  * name is the whole mark, and no role or device finds the backing file any more.
  */
 import { readdir, rename, rm } from 'node:fs/promises';
@@ -16,8 +16,8 @@ import type { FileClaims } from './claims.js';
 import { readNumber } from './generation.js';
 import { backingDirectory, generationFile, movedDirectory, parseMovedName } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { onPool, poolError, readFromPool } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { onPool, poolError, readFromPool } from './pool-directory.js';
 import { eraseSnapshots } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
 
@@ -28,7 +28,7 @@ const arrivalShape = z.object({ node: z.string(), generation: z.int().positive()
 
 /** Creates the marks for the pools of this host. */
 export function createMoveMarks(
-  paths: Pools,
+  paths: PoolPaths,
   claims: Pick<FileClaims, 'drop' | 'forget' | 'recount'>,
   staging: StagingArea,
 ): MoveMarks {
@@ -76,7 +76,11 @@ export async function rejectMoved(paths: HostPaths, replica: ReplicaKey): Promis
 }
 
 /** Deletes a marked replica (`MoveMarks.delete`). The snapshots go first, because only the mark shows that they are due. */
-export async function deleteMoved(paths: Pools, replica: ReplicaKey, spared?: StagingArea): Promise<void> {
+export async function deleteMoved(
+  paths: PoolPaths,
+  replica: ReplicaKey,
+  spared?: StagingArea,
+): Promise<void> {
   const moved = await findMoved(paths, replica);
   if (moved === null) return;
   const live = paths.view(backingDirectory(paths, replica));
@@ -97,7 +101,7 @@ async function listMoved(paths: HostPaths, pool: string): Promise<MovedReplica[]
 }
 
 /** The generation comes first, because only the mark shows that it is due. */
-async function unmark(paths: Pools, replica: Replica): Promise<void> {
+async function unmark(paths: PoolPaths, replica: Replica): Promise<void> {
   const moved = await findMoved(paths, replica);
   if (moved === null) return;
   const marked = movedDirectory(paths, moved);
@@ -128,7 +132,7 @@ async function renameDurably(paths: HostPaths, from: string, to: string): Promis
 }
 
 /** The probe keeps a disk that hangs from blocking a thread of the plugin. */
-async function changePool(paths: Pools, pool: string, change: () => Promise<void>): Promise<void> {
+async function changePool(paths: PoolPaths, pool: string, change: () => Promise<void>): Promise<void> {
   await requireDisk(paths, pool);
   await probePool(paths, pool, 'sync');
   await change().catch((reason: unknown) => {

@@ -10,7 +10,7 @@ import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { identifyBacking, readBackingSize } from './identity.js';
 import { backingFile } from './layout.js';
 
@@ -81,7 +81,7 @@ function usedByDevice(file: string, device: string): AppError {
 }
 
 /**
- * Finds a loop device of another program on the backing file. `identity`: of the backing file (store/file/identity.ts).
+ * Finds a loop device of another program on the backing file. `identity`: of the backing file (pools/file/identity.ts).
  * `isFresh`: lists the devices again. Returns the path of the device; null: there is none.
  */
 export async function findOtherDevice(

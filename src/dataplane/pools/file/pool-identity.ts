@@ -13,10 +13,10 @@ import { AppError } from '../../../errors.js';
 import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { VOLUME_ID } from '../../volume-id.js';
-import { FORGET, LostDataError } from '../store.js';
+import { FORGET, LostDataError } from '../pool.js';
 import { parseMovedName, parseTrashName, poolMarker, volumeOfSnapshots } from './layout.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { onPool, poolError, readFromPool, requireDirectory } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { onPool, poolError, readFromPool, requireDirectory } from './pool-directory.js';
 
 /**
  * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is mounted at the pool. Each hides
@@ -35,7 +35,7 @@ interface PoolFacts {
 const POOL_ID = /^[0-9a-f-]{36}$/;
 
 /** Checks that a pool is still there, and is not an empty mountpoint (`Store.requirePool`). */
-export async function requirePool(paths: Pools, pool: string): Promise<void> {
+export async function requirePool(paths: PoolPaths, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
   const isMarkedDisk = facts.disk !== 'state' && isKnown(facts);
   if (!isMarkedDisk && !(await hasData(paths, pool))) throw emptyPool(paths, pool);
@@ -44,12 +44,12 @@ export async function requirePool(paths: Pools, pool: string): Promise<void> {
 }
 
 /** Checks that a pool has its disk (`Store.requireDisk`). */
-export async function requireDisk(paths: Pools, pool: string): Promise<void> {
+export async function requireDisk(paths: PoolPaths, pool: string): Promise<void> {
   await rejectOtherDisk(paths, pool, await inspect(paths, pool));
 }
 
 /** Like `requireDisk`, for a pool that has data or is about to get some: also gives it a marker. */
-export async function markPool(paths: Pools, pool: string): Promise<void> {
+export async function markPool(paths: PoolPaths, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
   await rejectOtherDisk(paths, pool, facts);
   await adopt(paths, pool, facts);
@@ -65,7 +65,7 @@ function isKnown({ markedId, knownId }: PoolFacts): boolean {
   return markedId !== null && markedId === knownId;
 }
 
-async function inspect(paths: Pools, pool: string): Promise<PoolFacts> {
+async function inspect(paths: PoolPaths, pool: string): Promise<PoolFacts> {
   // The host must not remember such a disk, or it would refuse the pool after the unmount.
   await paths.rejectCovered?.(pool);
   await requireDirectory(paths, pool);
@@ -105,7 +105,7 @@ async function hasData(paths: HostPaths, pool: string): Promise<boolean> {
   );
 }
 
-async function rejectOtherDisk(paths: Pools, pool: string, facts: PoolFacts): Promise<void> {
+async function rejectOtherDisk(paths: PoolPaths, pool: string, facts: PoolFacts): Promise<void> {
   await rejectMountpoint(paths, pool, facts);
   // A pool that the host does not know yet may be another one under a new name.
   if (facts.markedId === null || facts.knownId === null || isKnown(facts)) return;
@@ -120,7 +120,7 @@ async function rejectOtherDisk(paths: Pools, pool: string, facts: PoolFacts): Pr
 }
 
 /** What containers write below the mountpoint of a missing disk vanishes when the disk is mounted again. */
-async function rejectMountpoint(paths: Pools, pool: string, { disk }: PoolFacts): Promise<void> {
+async function rejectMountpoint(paths: PoolPaths, pool: string, { disk }: PoolFacts): Promise<void> {
   const file = path.join(paths.poolDisks, pool);
   const former = await readFormerDisk(paths.view(file));
   const isNew = DISKS.indexOf(disk) > DISKS.indexOf(former);
@@ -139,7 +139,7 @@ async function rejectMountpoint(paths: Pools, pool: string, { disk }: PoolFacts)
  * after it. Returns false if this check fails, or the disk has gone meanwhile. The next use of the pool then checks again.
  * @throws like `rejectCovered`
  */
-async function confirmDisk(paths: Pools, pool: string, disk: Disk): Promise<boolean> {
+async function confirmDisk(paths: PoolPaths, pool: string, disk: Disk): Promise<boolean> {
   if ((await paths.rejectCovered?.(pool)) === 'unknown') return false;
   return disk === (await readFromPool(pool, () => findDisk(paths, pool)));
 }
@@ -161,7 +161,7 @@ async function rememberDisk(file: string, disk: Disk): Promise<void> {
  * Makes this directory the pool. Data that has come without its marker gets a new ID, so that the marker that it has left behind
  * no longer counts. A full or read-only disk must not stop its volumes, so a failure is left to the next check.
  */
-async function adopt(paths: Pools, pool: string, facts: PoolFacts): Promise<void> {
+async function adopt(paths: PoolPaths, pool: string, facts: PoolFacts): Promise<void> {
   if (isKnown(facts)) return;
   const id = facts.knownId === null && facts.markedId !== null ? facts.markedId : randomUUID();
   const write = async () => {

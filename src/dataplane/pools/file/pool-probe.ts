@@ -9,10 +9,10 @@ import { onDisk } from '../../../lib/on-disk.js';
 import { sleep } from '../../../lib/sleep.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import { identify, poolError } from './pools.js';
+import { identify, poolError } from './pool-directory.js';
 
 /** The pools of this host. Without the way to the keeper, nobody writes first. */
-export interface Pools extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
+export interface PoolPaths extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
   /**
    * Returns `unknown` if the check has failed.
    * @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts)
@@ -35,7 +35,7 @@ const succeeded = new Map<string, number>();
  * Waits until the keeper has written to the pool. Call it before each write to a pool, with `sync` if you are going to sync.
  * @throws `unavailable` if the pool's disk does not answer
  */
-export async function probePool(paths: Pools, pool: string, probe: Probe = 'write'): Promise<void> {
+export async function probePool(paths: PoolPaths, pool: string, probe: Probe = 'write'): Promise<void> {
   const key = `${probe} ${pool}`;
   if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS[probe]) return;
   // Apart from reads, which must go on while a write is slow.
@@ -50,7 +50,7 @@ export async function probePool(paths: Pools, pool: string, probe: Probe = 'writ
  * @throws what `probePool` throws, or the explained error of the calls
  */
 export async function writeToPool<T>(
-  paths: Pools,
+  paths: PoolPaths,
   pool: string,
   write: () => Promise<T>,
   probe: Probe = 'write',
@@ -62,7 +62,7 @@ export async function writeToPool<T>(
 }
 
 /** Returns false if the keeper does not run or does not answer. */
-async function letKeeperWrite(paths: Pools, pool: string, probe: Probe): Promise<boolean> {
+async function letKeeperWrite(paths: PoolPaths, pool: string, probe: Probe): Promise<boolean> {
   const directory = paths.view(paths.pool(pool));
   const disk = await identify(directory);
   const ask = async () => (await paths.letKeeperWrite?.(directory, probe).catch(() => '')) ?? '';

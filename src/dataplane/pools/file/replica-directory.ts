@@ -3,15 +3,15 @@ import { lstat, mkdir, statfs } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { mustRun } from '../../command.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { createGeneration } from './generation.js';
 import { backingDirectory } from './layout.js';
 import { markPool } from './pool-identity.js';
-import { type Pools, probePool } from './pool-probe.js';
-import { BTRFS_MAGIC, poolError } from './pools.js';
+import { type PoolPaths, probePool } from './pool-probe.js';
+import { BTRFS_MAGIC, poolError } from './pool-directory.js';
 
 /** Creates the directory of a replica with all but its backing file, or completes an interrupted attempt. */
-export async function createReplicaDirectory(ctx: Ctx, paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function createReplicaDirectory(ctx: Ctx, paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const { pool } = replica;
   const directory = backingDirectory(paths, replica);
   await probePool(paths, pool, 'sync');

@@ -17,13 +17,13 @@ import { syncPath } from '../../../lib/files.js';
 import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import type { Rollback, Snapshot } from '../snapshots.js';
-import { LostDataError, type Replica, type ReplicaKey } from '../store.js';
+import { LostDataError, type Replica, type ReplicaKey } from '../pool.js';
 import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, removeSecondName } from './identity.js';
 import { copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { identify, onPool, readFromPool } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { identify, onPool, readFromPool } from './pool-directory.js';
 import {
   directoryOf,
   eraseSnapshot,
@@ -38,7 +38,7 @@ import type { StagedItems, Staged, StagingArea } from './staging.js';
 
 /** What a rollback works with. */
 export interface RollbackParts {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile'>;
   readonly staging: StagingArea;
   /** By volume ID. */
@@ -79,7 +79,7 @@ export async function rollBack(
 }
 
 /** The file of the snapshot still has its former name, and the size that the replica had then. */
-async function finishExchange(paths: Pools, replica: Replica, kept: Snapshot): Promise<void> {
+async function finishExchange(paths: PoolPaths, replica: Replica, kept: Snapshot): Promise<void> {
   await dropPendingRollbacks(paths, replica);
   await failPoint('before growth of exchanged data');
   const sizeBytes = Math.max(kept.sizeBytes, replica.sizeBytes);
@@ -117,7 +117,7 @@ export async function exchangeClaim(
 }
 
 /** Deletes the directories that rollbacks have left, and that are no snapshots. No rollback of the replica may run meanwhile. */
-export async function dropPendingRollbacks(paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function dropPendingRollbacks(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   for (const { isPending, snapshot } of await readEntries(paths, replica))
     if (isPending) await eraseSnapshot(paths, replica, snapshot.name);
 }
@@ -150,7 +150,7 @@ interface Order {
 }
 
 /** Accepts live data that is overwritten, outdated or too small: a rollback is the remedy for that, and it keeps the data. */
-async function readOrder(paths: Pools, replica: Replica, name: string): Promise<Order> {
+async function readOrder(paths: PoolPaths, replica: Replica, name: string): Promise<Order> {
   await requirePoolOf(paths, replica);
   const { file, snapshot } = await findData(paths, replica, name);
   const presentBytes = await readBackingSize(paths, replica);

@@ -11,7 +11,7 @@ import { syncPath, unlessMissing } from '../../../lib/files.js';
 import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import type { HostPaths } from '../../host-paths.js';
 import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import {
   BACKING_FILE,
   backingFile,
@@ -20,8 +20,8 @@ import {
   volumeOfUnfinished,
 } from './layout.js';
 import { eraseDirectory } from './keeper-jobs.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { identify, readFromPool } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { identify, readFromPool } from './pool-directory.js';
 import {
   description,
   DESCRIPTION_FILE,
@@ -181,7 +181,7 @@ export interface Draft {
 }
 
 /** Makes a draft the newest snapshot of its replica. No other call may change the snapshots of the replica meanwhile. */
-export async function publish(paths: Pools, replica: ReplicaKey, draft: Draft): Promise<Snapshot> {
+export async function publish(paths: PoolPaths, replica: ReplicaKey, draft: Draft): Promise<Snapshot> {
   const { directory, label, isCopy, replacedGeneration } = draft;
   const { pool } = replica;
   const destination = directoryOf(paths, replica, label.name);
@@ -210,7 +210,7 @@ export async function publish(paths: Pools, replica: ReplicaKey, draft: Draft): 
 }
 
 /** Waits until the disk knows which snapshots a replica has. */
-export function syncSnapshots(paths: Pools, replica: ReplicaKey): Promise<void> {
+export function syncSnapshots(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const sync = async () => {
     await unlessMissing(syncPath(directory));
@@ -223,7 +223,7 @@ export function syncSnapshots(paths: Pools, replica: ReplicaKey): Promise<void> 
  * Takes a snapshot out of the list for good, and returns the directory that is still to be erased. In a pool that is too full for a
  * rename, it deletes the snapshot in its place.
  */
-export async function withdraw(paths: Pools, replica: ReplicaKey, name: string): Promise<string> {
+export async function withdraw(paths: PoolPaths, replica: ReplicaKey, name: string): Promise<string> {
   const directory = directoryOf(paths, replica, name);
   return moveAside(paths, replica, directory, async () => {
     // The description is the last to go: data without it would count as a snapshot, also that of a pending rollback.
@@ -233,7 +233,7 @@ export async function withdraw(paths: Pools, replica: ReplicaKey, name: string):
 }
 
 /** Deletes a snapshot, and waits until its data is gone. */
-export async function eraseSnapshot(paths: Pools, replica: ReplicaKey, name: string): Promise<void> {
+export async function eraseSnapshot(paths: PoolPaths, replica: ReplicaKey, name: string): Promise<void> {
   await eraseDirectory(paths, replica.pool, await withdraw(paths, replica, name));
 }
 
@@ -241,7 +241,11 @@ export async function eraseSnapshot(paths: Pools, replica: ReplicaKey, name: str
  * Deletes all snapshots of a replica, and all unfinished work for it.
  * @param spared keeps what it has open, if the volume lives on: a backup may still have to read its private copy
  */
-export async function eraseSnapshots(paths: Pools, replica: ReplicaKey, spared?: StagingArea): Promise<void> {
+export async function eraseSnapshots(
+  paths: PoolPaths,
+  replica: ReplicaKey,
+  spared?: StagingArea,
+): Promise<void> {
   const { pool, volumeId } = replica;
   const directory = paths.view(snapshotsDirectory(paths, replica));
   await moveAside(paths, replica, directory, () => eraseDirectory(paths, pool, directory));
@@ -254,7 +258,7 @@ export async function eraseSnapshots(paths: Pools, replica: ReplicaKey, spared?:
 
 /** Renames a directory to one for unfinished work, which any later start erases. A missing directory counts as moved. */
 export async function moveAside(
-  paths: Pools,
+  paths: PoolPaths,
   replica: ReplicaKey,
   directory: string,
   deleteInPlace: () => Promise<void>,

@@ -5,11 +5,11 @@
 import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { sleep } from '../../../lib/sleep.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey } from '../pool.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { newUnfinishedDirectory, volumeOfUnfinished } from './layout.js';
-import { type Pools, writeToPool } from './pool-probe.js';
-import { readFromPool } from './pools.js';
+import { type PoolPaths, writeToPool } from './pool-probe.js';
+import { readFromPool } from './pool-directory.js';
 
 /** An empty directory for new data. Disposing of it erases it, unless it was renamed. */
 export interface StagingDirectory extends AsyncDisposable {
@@ -22,13 +22,13 @@ const ERASE_WAIT_MS = 2000;
 
 /** The staging directories in the pools of this host. */
 export class StagingArea {
-  readonly #paths: Pools;
+  readonly #paths: PoolPaths;
   /** Names of the directories that are in use, or that are being erased. */
   readonly #busy = new Set<string>();
   /** By pool: the sweep after which it has no remains, as far as this process knows. */
   readonly #swept = new Map<string, Promise<void>>();
 
-  constructor(paths: Pools) {
+  constructor(paths: PoolPaths) {
     this.#paths = paths;
   }
 

@@ -8,8 +8,8 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { reserveOf } from '../pool-space.js';
 import { copyError, noKeeper, whileDiskAnswers } from './keeper-jobs.js';
-import type { Pools } from './pool-probe.js';
-import { requireDirectory } from './pools.js';
+import type { PoolPaths } from './pool-probe.js';
+import { requireDirectory } from './pool-directory.js';
 
 /** A file to send. */
 export interface Sending {
@@ -36,7 +36,7 @@ export interface Receiving {
 }
 
 /** Starts a sender, and returns its connection. That closes when the context ends, or when the disk stops answering. */
-export async function sendFile(ctx: Ctx, paths: Pools, request: Sending): Promise<Duplex> {
+export async function sendFile(ctx: Ctx, paths: PoolPaths, request: Sending): Promise<Duplex> {
   const { pool, file, sizeBytes, isFinal } = request;
   const command = `send ${isFinal ? 'final' : 'live'} ${String(sizeBytes)}`;
   const socket = await paths.letKeeperWork?.(command, path.dirname(file), file);
@@ -53,7 +53,7 @@ export async function sendFile(ctx: Ctx, paths: Pools, request: Sending): Promis
  * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the bytes that have travelled.
  * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper or a disk fails
  */
-export async function receiveFile(ctx: Ctx, paths: Pools, request: Receiving): Promise<number> {
+export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: Receiving): Promise<number> {
   const { pool, directory, sizeBytes, isThick } = request;
   const reserveBytes = reserveOf(await requireDirectory(paths, pool));
   const command = `receive ${isThick ? 'thick' : 'thin'} ${String(sizeBytes)} ${String(reserveBytes)}`;

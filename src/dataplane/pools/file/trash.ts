@@ -12,12 +12,12 @@ import { sleep } from '../../../lib/sleep.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
 import { runCommand } from '../../command.js';
 import type { HostPaths } from '../../host-paths.js';
-import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../store.js';
+import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../pool.js';
 import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
 import { requireDisk, requirePool } from './pool-identity.js';
-import { type Pools, probePool, writeToPool } from './pool-probe.js';
-import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pools.js';
+import { type PoolPaths, probePool, writeToPool } from './pool-probe.js';
+import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pool-directory.js';
 import { addSnapshotBytes, eraseSnapshots, readSnapshots } from './snapshot-files.js';
 import { allocatedBytesOf } from './usage.js';
 
@@ -27,7 +27,7 @@ const MAX_LABEL_BYTES = 65_536;
 const RELEASE = { polls: 20, pauseMs: 50 };
 
 /** Moves the data of a replica to the trash of its pool (`Store.trash`). */
-export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: string): Promise<void> {
+export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: string): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await inPool(replica.pool, async () => {
     await probePool(paths, replica.pool, 'sync');
@@ -46,7 +46,7 @@ export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: stri
  * Snapshots may be all that is left of a volume. An empty backing file keeps them in the trash for as long as other data. It is too
  * small to be mounted, and a rollback replaces it.
  */
-async function standInForLostData(paths: Pools, replica: ReplicaKey): Promise<void> {
+async function standInForLostData(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   if ((await unlessMissing(readdir(directory)))?.some(isBackingFile) === true) return;
   if ((await findInTrash(paths, replica)) !== null || (await readSnapshots(paths, replica)).length === 0)
@@ -65,7 +65,7 @@ async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number>
 }
 
 /** Moves the data of a replica out of the trash (`Store.restore`). */
-export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function restoreFromTrash(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await requirePool(paths, replica.pool);
   const found = await findInTrash(paths, replica);
@@ -110,7 +110,7 @@ export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
 }
 
 /** Deletes what the trash has of the replica, with its snapshots. */
-export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
+export async function deleteFromTrash(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   const entries = await listEntries(paths, pool, volumeId);
   const live = paths.view(backingDirectory(paths, { pool, volumeId }));
   // They go first, because only the trash shows that they are due. Data outside of the trash, from a backup, keeps them.
@@ -123,7 +123,7 @@ export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaK
 }
 
 /** Deletes a replica from the trash (`Store.purge`). */
-export async function purge(paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function purge(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   await requireDisk(paths, replica.pool);
   await deleteFromTrash(paths, replica);
 }

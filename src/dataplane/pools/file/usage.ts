@@ -3,9 +3,9 @@ import { constants } from 'node:fs';
 import { lstat } from 'node:fs/promises';
 import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
-import type { ReplicaKey, ReplicaUsage } from '../store.js';
+import type { ReplicaKey, ReplicaUsage } from '../pool.js';
 import { backingFile } from './layout.js';
-import { onPool } from './pools.js';
+import { onPool } from './pool-directory.js';
 
 /** Measures what a replica takes from its pool (`Store.usage`). */
 export function readUsage(paths: HostPaths, replica: ReplicaKey): Promise<ReplicaUsage | null> {

@@ -2,19 +2,19 @@
 import { AppError } from '../../../errors.js';
 import { exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
-import { FORGET, LostDataError, type Replica, type ReplicaKey, type StoredReplica } from '../store.js';
+import { FORGET, LostDataError, type Replica, type ReplicaKey, type StoredReplica } from '../pool.js';
 import { rejectEarlierGeneration } from './generation.js';
 import { COPY_OUT, readBackingSize, rejectReplaced } from './identity.js';
 import { backingDirectory, backingFile } from './layout.js';
 import { rejectMoved } from './move-marks.js';
 import { markPool, requirePool } from './pool-identity.js';
-import type { Pools } from './pool-probe.js';
-import { findPool, onPool } from './pools.js';
+import type { PoolPaths } from './pool-probe.js';
+import { findPool, onPool } from './pool-directory.js';
 import { readSnapshots } from './snapshot-files.js';
 import { findInTrash } from './trash.js';
 
 /** Like `Store.requirePool`, but need not list a pool that has the directory of this replica. */
-export async function requirePoolOf(paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function requirePoolOf(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = backingDirectory(paths, replica);
   await paths.awaitMounts(directory);
   const hasData = await onPool(replica.pool, () => exists(paths.view(directory)));
@@ -22,7 +22,7 @@ export async function requirePoolOf(paths: Pools, replica: ReplicaKey): Promise<
 }
 
 /** Checks that the backing file is that of the replica (`Store.verify`). */
-export async function verify(paths: Pools, replica: Replica): Promise<void> {
+export async function verify(paths: PoolPaths, replica: Replica): Promise<void> {
   await requirePoolOf(paths, replica);
   // Before the size, because this error names the file that still has the data.
   await rejectReplaced(paths, replica);

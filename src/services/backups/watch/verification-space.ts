@@ -1,7 +1,7 @@
 /** Keeps the temporary volume of a verification from taking the space that the other volumes of its pool need. */
 import type { Ctx } from '../../../context.js';
 import { shortfallOf } from '../../../dataplane/pools/pool-space.js';
-import type { Store } from '../../../dataplane/pools/store.js';
+import type { Store } from '../../../dataplane/pools/pool.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { isAborted, sleep } from '../../../lib/sleep.js';

@@ -10,7 +10,7 @@
 import { z } from 'zod';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
-import type { Store } from '../../../dataplane/pools/store.js';
+import type { Store } from '../../../dataplane/pools/pool.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { parseMountInfo } from '../../../../src/lib/mount-info.js';
-import { rejectFailedPool } from '../../../../src/dataplane/pools/file/pools.js';
+import { rejectFailedPool } from '../../../../src/dataplane/pools/file/pool-directory.js';
 
 const top = realpathSync(mkdtempSync(join(tmpdir(), 'pools-')));
 const paths = createHostPaths(top, '/mnt');

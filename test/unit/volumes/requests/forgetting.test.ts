@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { requirePool } from '../../../../src/dataplane/pools/file/pool-identity.js';
-import { LostDataError } from '../../../../src/dataplane/pools/store.js';
+import { LostDataError } from '../../../../src/dataplane/pools/pool.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/cluster/state/keys.js';

@@ -6,7 +6,7 @@ import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
-import { noClaims } from '../../../fakes/store.js';
+import { noClaims } from '../../../fakes/pool.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;

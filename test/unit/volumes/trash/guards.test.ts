@@ -1,7 +1,7 @@
 /** What keeps the data of `db` in the trash of host one, each guard against the records that it is there for. */
 import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { LostDataError } from '../../../../src/dataplane/pools/store.js';
+import { LostDataError } from '../../../../src/dataplane/pools/pool.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { replicaOf } from '../../../../src/volumes/records/volume.js';

@@ -14,7 +14,7 @@ import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { withWantedSize } from '../../../../src/volumes/records/growth.js';
 import { TrashRecords } from '../../../../src/volumes/records/trash-records.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { DISK_BYTES } from '../../../fakes/store.js';
+import { DISK_BYTES } from '../../../fakes/pool.js';
 import { engineWith } from '../../../fakes/volume-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';

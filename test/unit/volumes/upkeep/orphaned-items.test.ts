@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
-import { createFileStore } from '../../../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../../../src/dataplane/pools/file/file-pool.js';
 import type { TargetObservation } from '../../../../src/dataplane/vsm/targets.js';
 import { VOLUME_ID } from '../../../../src/dataplane/volume-id.js';
 import { createLog } from '../../../../src/log.js';

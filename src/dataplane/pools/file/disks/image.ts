@@ -19,7 +19,7 @@ import { makeDirectory } from '../../../directories.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { contains } from '../../../../lib/mount-info.js';
 import { claimedBytesOn } from '../ledger.js';
-import { identify } from '../pools.js';
+import { identify } from '../pool-directory.js';
 import { overwriteInPlace } from '../replica-directory.js';
 import { allocatedBytesOf } from '../usage.js';
 import { shortfallOf } from '../../pool-space.js';

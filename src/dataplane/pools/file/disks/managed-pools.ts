@@ -16,7 +16,7 @@ import { makeDirectory } from '../../../directories.js';
 import { poolMarker, volumeOfUnfinished } from '../layout.js';
 import { dropLedger } from '../ledger.js';
 import { forgetPool, markPool, requireDisk } from '../pool-identity.js';
-import { onPool } from '../pools.js';
+import { onPool } from '../pool-directory.js';
 import { eraseDevice, formatDevice, isDeviceOf, resolveDevice } from './device.js';
 import { findImage, identifyLoopFile } from './image-identity.js';
 import {

@@ -22,7 +22,7 @@ import { records } from '../../../../../src/cluster/state/records.js';
 import { serveHostPools } from '../../../../../src/volumes/space/pool-query.js';
 import { fakeRepositories, recordRepository } from '../../../../fakes/restic.js';
 import { LINEAGE, RestoreCluster } from '../../../../fakes/restore-cluster.js';
-import { DISK_BYTES } from '../../../../fakes/store.js';
+import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 

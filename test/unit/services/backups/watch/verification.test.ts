@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
-import { DISK_BYTES } from '../../../../fakes/store.js';
+import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { WatchCluster } from '../../../../fakes/watch-cluster.js';
 

@@ -8,7 +8,7 @@ import {
   type SnapshotParts,
 } from '../../../../../../src/dataplane/pools/ceph/rbd-snapshots.js';
 import { RbdTrash } from '../../../../../../src/dataplane/pools/ceph/trash.js';
-import type { Replica } from '../../../../../../src/dataplane/pools/store.js';
+import type { Replica } from '../../../../../../src/dataplane/pools/pool.js';
 import { ctx } from '../../../../../fakes/volume-host.js';
 import { stub } from '../../../../../support/stub.js';
 

@@ -12,7 +12,7 @@ import {
 import {
   createFileStore,
   type FileStoreOptions,
-} from '../../../../../../src/dataplane/pools/file/file-store.js';
+} from '../../../../../../src/dataplane/pools/file/file-pool.js';
 import type { Pass } from '../../../../../../src/dataplane/pools/transfers.js';
 import { createLog } from '../../../../../../src/log.js';
 import { stub } from '../../../../../support/stub.js';

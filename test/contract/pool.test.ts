@@ -6,16 +6,16 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/pools/file/layout.js';
-import type { Store } from '../../src/dataplane/pools/store.js';
+import type { Store } from '../../src/dataplane/pools/pool.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { storeMounter } from '../fakes/mounter.js';
 import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
-import type { StoreWorld } from '../fakes/store.js';
+import type { StoreWorld } from '../fakes/pool.js';
 import { describeMoveMarks } from './move-marks-contract.js';
-import { describeStore, type StoreUnderTest } from './store-contract.js';
+import { describeStore, type StoreUnderTest } from './pool-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 

@@ -12,7 +12,7 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { rejectNewVolumeInMemory } from './disks/memory.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
-import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
+import type { Store, Replica, StoredReplica, ReplicaKey } from '../pool.js';
 import { FileClaims, type FileClaimsOptions } from './claims.js';
 import { FileSnapshots, type SnapshotMounter } from './file-snapshots.js';
 import { FileTransfers } from './file-transfers.js';
@@ -31,8 +31,15 @@ import {
 import { createMoveMarks, deleteMoved } from './move-marks.js';
 import { rejectOtherDevice } from './other-devices.js';
 import { requireDisk, requirePool } from './pool-identity.js';
-import { probePool, type Pools } from './pool-probe.js';
-import { checkPool, onPool, poolError, requireDirectory, diskOf, rejectFailedPool } from './pools.js';
+import { probePool, type PoolPaths } from './pool-probe.js';
+import {
+  checkPool,
+  onPool,
+  poolError,
+  requireDirectory,
+  diskOf,
+  rejectFailedPool,
+} from './pool-directory.js';
 import type { HostPaths } from '../../host-paths.js';
 import { createReplicaDirectory } from './replica-directory.js';
 import { eraseSnapshots } from './snapshot-files.js';
@@ -51,7 +58,7 @@ import { StagingArea } from './staging.js';
 
 /** What the file store needs from the host. */
 export interface FileStoreOptions {
-  readonly paths: Pools;
+  readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'> &
     FileClaimsOptions['mounter'] &
     SnapshotMounter;
@@ -203,7 +210,11 @@ async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
 
 const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
 
-async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
+async function createBacking(
+  ctx: Ctx,
+  paths: PoolPaths,
+  { pool, volumeId, sizeBytes }: Replica,
+): Promise<void> {
   await requireSpace(paths, pool);
   await rejectNewVolumeInMemory(paths, pool);
   await createReplicaDirectory(ctx, paths, { pool, volumeId });
@@ -236,7 +247,7 @@ async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes
  */
 async function allocateBacking(
   ctx: Ctx,
-  paths: Pools,
+  paths: PoolPaths,
   { pool, volumeId, sizeBytes }: Replica,
 ): Promise<void> {
   const missing = async () => sizeBytes - ((await usedBytes(paths, { pool, volumeId })) ?? 0);
@@ -266,7 +277,7 @@ async function allocateBacking(
 }
 
 /** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
-export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
+export async function deleteBacking(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool, 'sync');
   await new IncomingFiles(paths, { pool, volumeId }).erase();
   await eraseSnapshots(paths, { pool, volumeId });

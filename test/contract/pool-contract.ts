@@ -1,8 +1,8 @@
-/** What each `Store` must do. A new adapter is complete when it passes this suite: see store.test.ts for two examples. */
+/** What each `Store` must do. A new adapter is complete when it passes this suite: see pool.test.ts for two examples. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { isNearlyFull } from '../../src/dataplane/pools/pool-space.js';
-import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/pools/store.js';
+import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/pools/pool.js';
 
 /** A store with one empty pool, and the faults that can happen to it. The methods may return promises. */
 export interface StoreUnderTest {

@@ -4,7 +4,7 @@ import { hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { Jobs } from '../../jobs/jobs.js';
 import type { Claims } from '../claims.js';
-import type { Replica, ReplicaKey, Store } from '../store.js';
+import type { Replica, ReplicaKey, Store } from '../pool.js';
 import { ImageExports } from './exports.js';
 import { createMoveMarks } from './move-marks.js';
 import { imageOf } from './names.js';

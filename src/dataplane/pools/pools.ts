@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import type { Access, DeviceSpec } from '../access/access.js';
 import type { MoveMarks } from './move-marks.js';
 import type { Snapshots } from './snapshots.js';
-import type { PoolScope, Store } from './store.js';
+import type { PoolScope, Store } from './pool.js';
 import type { Transfers } from './transfers.js';
 
 /** The adapters of one kind of shared pool. Its replicas have no host and no target. */

@@ -1,6 +1,6 @@
 /**
  * The contract of a kind of pool. A store keeps the data of volumes; `Access` turns that data into a block device. Each adapter
- * passes test/contract/store-contract.ts.
+ * passes test/contract/pool-contract.ts.
  *
  * INVARIANTS
  * - Only `create` makes data. If the data of a replica is missing, all other methods report that: an empty disk would hide the loss.

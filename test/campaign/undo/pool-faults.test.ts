@@ -2,7 +2,7 @@
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Replica, Store } from '../../../src/dataplane/pools/store.js';
+import type { Replica, Store } from '../../../src/dataplane/pools/pool.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../../contract/snapshots-contract.js';
 import { waitFor } from '../../support/exec.js';

@@ -1,7 +1,7 @@
-/** A store in memory, with one pool. It passes the same contract as the real one (contract/store-contract.ts). */
+/** A store in memory, with one pool. It passes the same contract as the real one (contract/pool-contract.ts). */
 import type { Claims } from '../../src/dataplane/pools/claims.js';
 import { movedAway } from '../../src/dataplane/pools/move-marks.js';
-import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/pools/store.js';
+import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/pools/pool.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeMoveMarks, type MoveMarkWorld } from './move-marks.js';
 import { createFakeSnapshots, type Effect } from './snapshots.js';

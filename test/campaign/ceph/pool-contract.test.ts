@@ -1,6 +1,6 @@
 /** The RBD store on a real Ceph passes the same suites as the file store. */
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { Replica, Store } from '../../../src/dataplane/pools/store.js';
+import type { Replica, Store } from '../../../src/dataplane/pools/pool.js';
 import { type FailPoint, hookFailPoints } from '../../../src/lib/fail-points.js';
 import { startFiles } from '../../contract/file-pools.js';
 import { describeMoveMarks } from '../../contract/move-marks-contract.js';
@@ -10,11 +10,11 @@ import {
   labelOf,
   type SnapshotsUnderTest,
 } from '../../contract/snapshots-contract.js';
-import { describeStore, type StoreUnderTest } from '../../contract/store-contract.js';
+import { describeStore, type StoreUnderTest } from '../../contract/pool-contract.js';
 import { describeTransfers } from '../../contract/transfers-contract.js';
 import { RBD_POOL } from '../../support/ceph.js';
 import { waitFor } from '../../support/exec.js';
-import { RbdHost } from '../../support/rbd-store.js';
+import { RbdHost } from '../../support/rbd-host.js';
 import { PoolHost } from '../../support/real-pools.js';
 
 const MIB = 2 ** 20;

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../../../src/dataplane/pools/file/file-store.js';
+import { createFileStore } from '../../../../src/dataplane/pools/file/file-pool.js';
 import { backingDirectory } from '../../../../src/dataplane/pools/file/layout.js';
-import type { ReplicaKey } from '../../../../src/dataplane/pools/store.js';
+import type { ReplicaKey } from '../../../../src/dataplane/pools/pool.js';
 import { storeMounter } from '../../../fakes/mounter.js';
 
 /** Returns a function that verifies a replica of the pool `default`, on a host that has only these empty directories. */
