@@ -409,7 +409,7 @@ sub is_disconnected {
     return 1;
 }
 
-# Strangers can connect at any time. A socket that exists before and after the list of tgtd's sockets, but is not in it, is not tgtd's.
+# Unauthenticated callers can connect at any time. A socket that exists before and after the list of tgtd's sockets, but is not in it, is not tgtd's.
 sub has_foreign_connections {
     my ($self) = @_;
     my @portal = @{ $self->{spec} }{qw(address port)};

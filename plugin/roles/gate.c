@@ -30,7 +30,7 @@ enum { SMALL_PIECES = 32, PIECE_BYTES = 512 };
 /* The limit of open files of the container. */
 enum { MAX_DESCRIPTORS = 65536 };
 /* A heartbeat on another connection waits for no more than this. */
-enum { CHUNK_BYTES = 65536, CHUNKS_PER_TURN = 4, EVENTS_PER_STEP = 64 };
+enum { CHUNK_BYTES = 65536, CHUNKS_PER_EVENT = 4, EVENTS_PER_STEP = 64 };
 /* Ends an idle connection to a host that does not answer for a minute. With data under way, the kernel's own limit applies. */
 enum { IDLE_SECONDS = 30, PROBE_SECONDS = 10, PROBES = 3 };
 
@@ -117,7 +117,7 @@ static int pass_on(int from)
 {
     static uint8_t chunk[CHUNK_BYTES];
     const int to = sides[from].other;
-    for (int left = CHUNKS_PER_TURN; left > 0; left--) {
+    for (int left = CHUNKS_PER_EVENT; left > 0; left--) {
         const ssize_t length = recv(from, chunk, sizeof chunk, MSG_PEEK);
         if (length <= 0)
             return length < 0 && errno == EAGAIN;

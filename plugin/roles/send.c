@@ -73,7 +73,7 @@ static int send_window(int output, const struct task *task, const char *window)
     return 0;
 }
 
-/* Waits for the turn of the task, and sends its result. Returns 1 if the transfer goes on. */
+/* Waits until the task is next, and sends its result. Returns 1 if the transfer goes on. */
 static int finish_task(struct sender *sender, const struct task *task, const char *window)
 {
     const int has_window = task->ours.start != END_OF_FILE;

@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include "waiting-room.h"
 
-enum { MAX_GUESTS = 512, STAY_MS = 15000, TURNS_AT_ONCE = 64, TURNS_PER_SECOND = 5, EXPECTED_TURNS_PER_SECOND = 50 };
+enum { MAX_GUESTS = 512, STAY_MS = 15000, ADMISSIONS_AT_ONCE = 64, ADMISSIONS_PER_SECOND = 5, EXPECTED_ADMISSIONS_PER_SECOND = 50 };
 enum { TICK_NS = 100000000, LOGIN_NS = 2000000000, SLOTS = 8192 };
 /* Each piece of a greeting wakes the server. */
 enum { GREETING_PIECES = 16 };
@@ -28,7 +28,7 @@ struct guest {
     uint32_t address_hash;
     struct greeting greeting;
     int pieces;
-    /* Random: strangers must not be able to win a tie. */
+    /* Random: unauthenticated callers must not be able to win a tie. */
     uint32_t lot;
     int64_t since;
 };
@@ -36,21 +36,21 @@ struct guest {
 /* The first guest_count are in use, in no order. */
 static struct guest guests[MAX_GUESTS];
 static int guest_count;
-/* These three are hash tables without keys: strangers cannot make them grow. */
+/* These three are hash tables without keys: unauthenticated callers cannot make them grow. */
 static int guests_of_address[SLOTS];
-/* The time of the last turn. 0: there was none, or a guest has proved who it is since then. */
-static int64_t turn_of_address[SLOTS], turn_of_kind[SLOTS];
+/* The time of the last admission. 0: there was none, or a guest has proved who it is since then. */
+static int64_t last_admission_of_address[SLOTS], last_admission_of_kind[SLOTS];
 /* By is_expected. */
-static double turns[2] = {TURNS_AT_ONCE, TURNS_AT_ONCE};
+static double admissions_left[2] = {ADMISSIONS_AT_ONCE, ADMISSIONS_AT_ONCE};
 static double accepts = ACCEPTS_AT_ONCE;
 static int64_t refilled_at;
 static int events = -1, timer = -1, is_ticking;
 /* The listeners have an epoll of their own, so that one call pauses all. The room does not learn when one is closed. */
 static int listeners = -1, is_paused;
-/* Strangers must not be able to choose their slots. */
+/* Unauthenticated callers must not be able to choose their slots. */
 static uint32_t seed;
 
-/* In nanoseconds, so that the order of arrival is known. */
+/* In nanoseconds, so that no two guests have the same time. */
 static int64_t now(void)
 {
     struct timespec time;
@@ -76,16 +76,16 @@ static uint32_t hash_of(const struct sockaddr_storage *from)
 
 static int *count_of(const struct guest *guest) { return &guests_of_address[guest->address_hash % SLOTS]; }
 
-/* Expected guests have turns of their own, so other guests from their address do not count. */
+/* Expected guests have admissions of their own, so other guests from their address do not count. */
 static int64_t *address_turn_of(const struct guest *guest)
 {
-    return &turn_of_address[(guest->address_hash + (uint32_t)guest->greeting.is_expected) % SLOTS];
+    return &last_admission_of_address[(guest->address_hash + (uint32_t)guest->greeting.is_expected) % SLOTS];
 }
 
 static int64_t *kind_turn_of(const struct guest *guest)
 {
     const uint32_t variant = (uint32_t)(2 * guest->greeting.length) + (uint32_t)guest->greeting.is_expected;
-    return &turn_of_kind[(guest->address_hash + variant) % SLOTS];
+    return &last_admission_of_kind[(guest->address_hash + variant) % SLOTS];
 }
 
 static void note_turn(const struct guest *guest, int64_t time) { *address_turn_of(guest) = *kind_turn_of(guest) = time; }
@@ -133,7 +133,7 @@ static void send_away(struct guest *guest)
 }
 
 /* A guest in the middle of its login counts as younger. */
-static int64_t arrival_of(const struct guest *guest) { return guest->since + (guest->state == ADMITTED ? LOGIN_NS : 0); }
+static int64_t counted_since(const struct guest *guest) { return guest->since + (guest->state == ADMITTED ? LOGIN_NS : 0); }
 
 static void make_room(void)
 {
@@ -141,8 +141,8 @@ static void make_room(void)
     struct guest *leaving = &guests[0];
     int most = -1;
     for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
-        const int crowd = arrival_of(guest) > time ? 0 : *count_of(guest);
-        if (crowd > most || (crowd == most && arrival_of(guest) < arrival_of(leaving))) {
+        const int crowd = counted_since(guest) > time ? 0 : *count_of(guest);
+        if (crowd > most || (crowd == most && counted_since(guest) < counted_since(leaving))) {
             leaving = guest;
             most = crowd;
         }
@@ -193,7 +193,7 @@ static void receive_guests(int listener)
 static void serve_listeners(void)
 {
     struct epoll_event ready;
-    /* The kernel returns the listeners in turn. */
+    /* The kernel returns the listeners round-robin. */
     if (epoll_wait(listeners, &ready, 1, 0) == 1)
         receive_guests(ready.data.fd);
 }
@@ -207,9 +207,9 @@ static void pause_listeners(int is_wanted)
     is_paused = is_wanted;
 }
 
-static void add_turns(int is_expected, double more)
+static void add_admissions(int is_expected, double more)
 {
-    turns[is_expected] = turns[is_expected] + more > TURNS_AT_ONCE ? TURNS_AT_ONCE : turns[is_expected] + more;
+    admissions_left[is_expected] = admissions_left[is_expected] + more > ADMISSIONS_AT_ONCE ? ADMISSIONS_AT_ONCE : admissions_left[is_expected] + more;
 }
 
 static void refill(void)
@@ -217,8 +217,8 @@ static void refill(void)
     const int64_t time = now();
     const double seconds = (double)(time - refilled_at) / 1e9;
     refilled_at = time;
-    add_turns(0, seconds * TURNS_PER_SECOND);
-    add_turns(1, seconds * EXPECTED_TURNS_PER_SECOND);
+    add_admissions(0, seconds * ADMISSIONS_PER_SECOND);
+    add_admissions(1, seconds * EXPECTED_ADMISSIONS_PER_SECOND);
     accepts += seconds * ACCEPTS_PER_SECOND;
     if (accepts > ACCEPTS_AT_ONCE)
         accepts = ACCEPTS_AT_ONCE;
@@ -239,7 +239,7 @@ static struct guest *whose_turn(void)
 {
     struct guest *best = NULL;
     for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
-        if (guest->state != WAITING || turns[guest->greeting.is_expected] < 1)
+        if (guest->state != WAITING || admissions_left[guest->greeting.is_expected] < 1)
             continue;
         if (!best || comes_before(guest, best))
             best = guest;
@@ -307,12 +307,12 @@ int room_next(void)
             tick_in(needs_ticks ? TICK_NS : 0);
         return -1;
     }
-    turns[guest->greeting.is_expected] -= 1;
+    admissions_left[guest->greeting.is_expected] -= 1;
     guest->state = ADMITTED;
     guest->since = now();
     note_turn(guest, guest->since);
     epoll_ctl(events, EPOLL_CTL_DEL, guest->fd, NULL);
-    /* It may be the turn of another one too. */
+    /* Another one may be admitted too. */
     tick_in(1);
     return guest->fd;
 }
@@ -325,7 +325,7 @@ size_t room_trust(int fd)
     const struct greeting greeting = guest->greeting;
     note_turn(guest, 0);
     strike(guest);
-    add_turns(greeting.is_expected, 1);
+    add_admissions(greeting.is_expected, 1);
     tick_in(1);
     return greeting.length;
 }

@@ -2,12 +2,12 @@
  * Stands between a listening socket and a server that has no limits of its own: etcd (gate.c) or tgtd (portal.c).
  *
  * A new connection is a guest until it has proved who it is. A guest waits here until it has sent its greeting, the first
- * message, and until it is its turn. So the number of turns bounds what strangers cost the server, and the size of the room
- * bounds memory. The turn of a guest that proves who it is does not count. The room also accepts only a limited number of
+ * message, and until it is admitted. So the number of admissions bounds what unauthenticated callers cost the server, and the size of the room
+ * bounds memory. The admission of a guest that proves who it is does not count. The room also accepts only a limited number of
  * connections per second. The others wait in the kernel's backlog.
  *
- * Addresses take turns: the one whose last turn is longest ago is next. An address does not tell a host from its containers, so the
- * kinds of one address take turns in the same way. Guests are of one kind if their greetings have the same length.
+ * Admission is round-robin: the address whose last admission is longest ago is next. An address does not tell a host from its containers, so the
+ * kinds of one address are admitted in the same way. Guests are of one kind if their greetings have the same length.
  * If the room is full, the oldest guest of the address with the most guests leaves.
  * src/lib/waiting-room.ts does the same for the ports of the plugin itself.
  */
@@ -22,7 +22,7 @@ enum { GREETING_BYTES = 2048 };
 struct greeting {
     int is_complete;
     size_t length;
-    /* It looks like that of a host of the cluster. Such guests have turns of their own, and more of them. */
+    /* It looks like that of a host of the cluster. Such guests have admissions of their own, and more of them. */
     int is_expected;
 };
 
@@ -35,7 +35,7 @@ int room_open(void);
 int room_owns(int epoll);
 /* The room accepts the connections of this socket until it is closed. Returns -1 after an error. */
 int room_listen(int listener);
-/* Returns the non-blocking connection whose turn it is, or -1. The caller closes it. The room shuts it down when its time is over. */
+/* Returns the non-blocking connection that is admitted next, or -1. The caller closes it. The room shuts it down when its time is over. */
 int room_next(void);
 /* The guest has proved who it is. Returns the length of its greeting; 0 if it is no guest. */
 size_t room_trust(int fd);

@@ -95,7 +95,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   void host.jobs.removeLeftovers(ctx);
   const allKinds = [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds];
   const running = { ...deps, state, operations, localRequests, events, kinds: allKinds };
-  startRunner(ctx, { ...running, converge: (caller, name) => work.convergeInTurn(caller, name) });
+  startRunner(ctx, { ...running, converge: (caller, name) => work.lockAndConverge(caller, name) });
   for (const { schedules } of [undo, watch, backupRuns]) void followSchedules(ctx, schedules);
   const ofRunner = { events, relieveLostHosts: (caller: Ctx) => relieveLostHosts(caller, running) };
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };

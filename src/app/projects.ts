@@ -86,7 +86,7 @@ export function buildProjectMoves(
     denyVolumeOnce: (name: string, call: () => Promise<void>) => parts.driver.denyOnce(name, call),
     sharesEngine: config.clusterApi,
   };
-  const projectMoves = new ProjectMoves({ ...projects.deps, ...more }, projects.turns);
+  const projectMoves = new ProjectMoves({ ...projects.deps, ...more }, projects.locks);
   projectMoves.serve(ctx, link);
   return projectMoves;
 }

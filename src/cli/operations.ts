@@ -109,7 +109,7 @@ function progressPrinter(context: CommandContext): (operation: OperationMessage)
 function stepOf({ step, ending, error }: OperationMessage): string {
   if (ending !== null) return 'cleaning up';
   if (step !== '') return step;
-  return error === '' ? 'waiting for its host' : 'waiting for its turn';
+  return error === '' ? 'waiting for its host' : 'queued behind another operation';
 }
 
 function activityOf(operation: OperationMessage): string {

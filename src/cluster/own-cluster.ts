@@ -157,7 +157,7 @@ export class OwnCluster {
     return withDirectory(this.#parts.paths, readRotationProgress);
   }
 
-  /** Takes a step of a rotation. @returns false while the member still waits for its turn to restart. Idempotent. */
+  /** Takes a step of a rotation. @returns false while the member still waits for the lock to restart. Idempotent. */
   async takeRotationStep(ctx: Ctx, rotation: RotationProgress): Promise<boolean> {
     await this.#renewCertificates(ctx, () =>
       withDirectory(this.#parts.paths, (directory) => saveRotationStep(directory, rotation)),

@@ -107,7 +107,7 @@ export class HostTeardown {
       await deleteDecision(ctx, state, found);
       return false;
     }
-    return this.#carryOut(ctx, found);
+    return this.#execute(ctx, found);
   }
 
   /** If a teardown ended before this host had reported, the host serves its volumes again. */
@@ -120,7 +120,7 @@ export class HostTeardown {
     return false;
   }
 
-  async #carryOut(ctx: Ctx, found: TeardownRecord): Promise<boolean> {
+  async #execute(ctx: Ctx, found: TeardownRecord): Promise<boolean> {
     const { node, state } = this.#deps;
     if (this.#current === null)
       ctx.log.warn({ cluster: found.cluster, purge: found.purge }, 'taking the cluster down');

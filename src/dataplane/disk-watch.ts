@@ -35,7 +35,7 @@ export class DiskWatch {
   readonly #disks: readonly WatchedDisk[];
   readonly #answerMs: number;
   /** A write that hangs occupies a thread, so each disk gets one at a time. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   readonly #failures = new Map<WatchedDisk, Failure>();
 
   /** @param answerMs a write that takes longer counts as failing until it ends */
@@ -61,7 +61,7 @@ export class DiskWatch {
    */
   async require(ctx: Ctx): Promise<void> {
     const { signal } = withDeadline(ctx, this.#answerMs);
-    const tests = this.#disks.map((disk) => this.#turns.run(disk.name, signal, () => this.#test(disk)));
+    const tests = this.#disks.map((disk) => this.#locks.run(disk.name, signal, () => this.#test(disk)));
     const hasAnswered = await unlessAborted(Promise.all(tests), signal).then(
       () => true,
       () => false,

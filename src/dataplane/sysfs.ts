@@ -11,7 +11,7 @@ export function deviceNumbers(device: bigint): [major: bigint, minor: bigint] {
 
 /**
  * Reads an attribute of a block device, such as `loop/sizelimit`. The kernel answers from memory, so this does not use the thread pool:
- * that would cost five turns of the event loop, and a mount reads dozens of attributes.
+ * that would cost five iterations of the event loop, and a mount reads dozens of attributes.
  * @throws the error of the system, ENOENT for a loop device without a file
  */
 export function readAttribute(device: string, name: string): string {

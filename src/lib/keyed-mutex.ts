@@ -1,7 +1,7 @@
 import { unlessAborted } from './sleep.js';
 
 /**
- * Runs one operation at a time per key, in order of arrival. Operations with different keys run concurrently.
+ * Runs one operation at a time per key, first in, first out. Operations with different keys run concurrently.
  *
  * INVARIANT: a caller whose signal aborts leaves the queue without running, and the others keep their order.
  */

@@ -1,6 +1,6 @@
 /**
  * An HTTP server of the command on 127.0.0.1, which each user of the host can reach. A caller without the secret has the same
- * bounds as a stranger at a port of the plugin (waiting-room.ts). docs/security.md has these numbers.
+ * bounds as an unauthenticated caller at a port of the plugin (waiting-room.ts). docs/security.md has these numbers.
  */
 import { hash, timingSafeEqual } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -36,12 +36,12 @@ const REQUESTS_PER_SECOND = 50;
  */
 export async function serveOnLoopback(options: LoopbackOptions): Promise<LoopbackServer> {
   const hasSecret = (head: string) => isEqual(options.secretPattern.exec(head)?.[1] ?? '', options.secret);
-  const answerStranger = answerOnce((request, response) => {
+  const answerUnauthenticated = answerOnce((request, response) => {
     options.answer(request, response, false);
   });
   const server = createServer((request, response) => {
     if (!hasSecret(headOf(request))) {
-      answerStranger(request, response);
+      answerUnauthenticated(request, response);
       return;
     }
     // The secret may have arrived after the first packet.
@@ -51,9 +51,9 @@ export async function serveOnLoopback(options: LoopbackOptions): Promise<Loopbac
   // The room hands over a trusted connection paused, with its first bytes unread.
   server.on('connection', (socket) => socket.resume());
   const room = new WaitingRoom(server, {
-    turnsPerSecond: REQUESTS_PER_SECOND,
+    admissionsPerSecond: REQUESTS_PER_SECOND,
     kindOfCaller: (greeting) =>
-      Promise.resolve(hasSecret(greeting.toString('latin1')) ? 'trusted' : 'stranger'),
+      Promise.resolve(hasSecret(greeting.toString('latin1')) ? 'trusted' : 'unauthenticated'),
   });
   await listenBounded(server, { host: '127.0.0.1', port: options.port });
   // Later errors concern single connections, for example if there are no more file descriptors.

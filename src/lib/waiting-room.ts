@@ -1,11 +1,11 @@
 /**
  * Bounds what callers without credentials cost a server of this process. docs/security.md has these numbers.
  *
- * A new connection is a guest. It waits until it has sent its greeting, the first bytes, and until it is its turn. Then the server
- * gets a few kilobytes of it, for a few seconds. So the number of turns bounds processor time, and the size of the room bounds memory.
+ * A new connection is a guest. It waits until it has sent its greeting, the first bytes, and until it is admitted. Then the server
+ * gets a few kilobytes of it, for a few seconds. So the number of admissions bounds processor time, and the size of the room bounds memory.
  *
  * An address does not tell a host from its containers. So a caller with credentials shows that in its greeting, and does not wait.
- * Among the others, addresses take turns, and so do the kinds of one address.
+ * Among the others, admission is round-robin by address, and then by the kinds of one address.
  * bounded-listener.ts bounds the number of new connections. plugin/roles/waiting-room.h does the same for etcd and the targets.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
@@ -13,20 +13,20 @@ import type { RequestListener } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 
-/** `stranger`: waits for a turn. `invited`: needs no turn. `trusted`: has no limits at all. */
-export type CallerKind = 'stranger' | 'invited' | 'trusted';
+/** `unauthenticated`: waits for admission. `invited`: does not wait. `trusted`: has no limits at all. */
+export type CallerKind = 'unauthenticated' | 'invited' | 'trusted';
 
 /** How fast a waiting room admits connections, and who gets them. */
 export interface WaitingRoomOptions {
-  readonly turnsPerSecond: number;
-  /** Must cost little: it runs for each connection. Never rejects. Default: all are strangers. */
+  readonly admissionsPerSecond: number;
+  /** Must cost little: it runs for each connection. Never rejects. Default: all are unauthenticated. */
   readonly kindOfCaller?: (greeting: Buffer) => Promise<CallerKind>;
 }
 
 /** With this number of guests, each new connection ends the oldest one. */
 export const MAX_GUESTS = 1024;
-/** After a quiet time, this number of strangers does not have to wait. */
-export const TURNS_AT_ONCE = 64;
+/** After a quiet time, this number of unauthenticated callers does not have to wait. */
+export const ADMISSIONS_AT_ONCE = 64;
 /** For the wait, and again after it. */
 const STAY_MS = 15_000;
 /** A handshake and a join request have about 3 KiB together. */
@@ -35,47 +35,47 @@ const GUEST_BYTES = 8192;
 const PIECE_BYTES = 128;
 
 /** Of addresses and of kinds. The room forgets the oldest. */
-const REMEMBERED_TURNS = 8192;
+const REMEMBERED_ADMISSIONS = 8192;
 
 /** Where a guest waits. A kind is an address with the length of a greeting. */
 interface Place {
   readonly address: string;
   readonly kind: string;
-  /** Random: strangers must not be able to win a tie. */
+  /** Random: unauthenticated callers must not be able to win a tie. */
   readonly lot: number;
 }
 
-/** The order of turns. A stranger can choose his kind and the time of his arrival, but cannot undo a turn that he had. */
-class TurnOrder {
-  /** Address or kind -> number of its last turn. The oldest is first. */
-  readonly #lastTurns = new Map<string, number>();
+/** The order of admissions. A caller can choose its kind and when it connects, but cannot undo an earlier admission. */
+class AdmissionOrder {
+  /** Address or kind -> number of its last admission. The oldest is first. */
+  readonly #lastAdmissions = new Map<string, number>();
   #count = 0;
 
   note({ address, kind }: Place): void {
     this.#count += 1;
     for (const key of [address, kind]) {
-      this.#lastTurns.delete(key);
-      this.#lastTurns.set(key, this.#count);
+      this.#lastAdmissions.delete(key);
+      this.#lastAdmissions.set(key, this.#count);
     }
-    for (const oldest of this.#lastTurns.keys()) {
-      if (this.#lastTurns.size <= REMEMBERED_TURNS) return;
-      this.#lastTurns.delete(oldest);
+    for (const oldest of this.#lastAdmissions.keys()) {
+      if (this.#lastAdmissions.size <= REMEMBERED_ADMISSIONS) return;
+      this.#lastAdmissions.delete(oldest);
     }
   }
 
   forget({ address, kind }: Place): void {
-    this.#lastTurns.delete(address);
-    this.#lastTurns.delete(kind);
+    this.#lastAdmissions.delete(address);
+    this.#lastAdmissions.delete(kind);
   }
 
   comesBefore(one: Place, other: Place): boolean {
-    const last = (key: string) => this.#lastTurns.get(key) ?? 0;
+    const last = (key: string) => this.#lastAdmissions.get(key) ?? 0;
     const byAddress = last(one.address) - last(other.address);
     return (byAddress || last(one.kind) - last(other.kind) || one.lot - other.lot) < 0;
   }
 }
 
-/** Takes over the new connections of the server. Its listeners for `connection` get them when it is their turn. */
+/** Takes over the new connections of the server. Its listeners for `connection` get them when they are admitted. */
 export class WaitingRoom {
   readonly #options: WaitingRoomOptions;
   readonly #serve: (connection: Duplex) => void;
@@ -83,10 +83,10 @@ export class WaitingRoom {
   readonly #guests = new Set<Guest>();
   /** Node does not tell which connection is below a TLS socket. */
   readonly #current = new AsyncLocalStorage<Guest>();
-  readonly #order = new TurnOrder();
-  #turns = TURNS_AT_ONCE;
+  readonly #order = new AdmissionOrder();
+  #admissionsLeft = ADMISSIONS_AT_ONCE;
   #refilledAt = performance.now();
-  #nextTurn: NodeJS.Timeout | undefined;
+  #admissionTimer: NodeJS.Timeout | undefined;
 
   constructor(server: Server, options: WaitingRoomOptions) {
     this.#options = options;
@@ -99,41 +99,41 @@ export class WaitingRoom {
     });
   }
 
-  /** Call it in an event of a connection that has proved who it is. Its limits end, and its turn does not count. */
+  /** Call it in an event of a connection that has proved who it is. Its limits end, and its admission does not count. */
   trustCurrent(): void {
     const guest = this.#current.getStore();
     if (!guest) return;
     guest.endLimits();
     this.#order.forget(guest.place);
-    this.#turns += 1;
+    this.#admissionsLeft += 1;
     this.#admitNext();
   }
 
   /** Ends the connections that wait. */
   close(): void {
-    for (const guest of this.#guests) this.#sendAway(guest);
+    for (const guest of this.#guests) this.#drop(guest);
   }
 
   #receive(socket: Socket): void {
     const [oldest] = this.#guests;
-    if (oldest && this.#guests.size >= MAX_GUESTS) this.#sendAway(oldest);
+    if (oldest && this.#guests.size >= MAX_GUESTS) this.#drop(oldest);
     const guest = new Guest(socket);
     this.#guests.add(guest);
     socket.once('close', () => this.#guests.delete(guest));
-    socket.once('data', (greeting: Buffer) => void this.#hear(guest, greeting));
+    socket.once('data', (greeting: Buffer) => void this.#onGreeting(guest, greeting));
   }
 
-  #sendAway(guest: Guest): void {
+  #drop(guest: Guest): void {
     this.#guests.delete(guest);
     guest.socket.destroy();
   }
 
-  async #hear(guest: Guest, greeting: Buffer): Promise<void> {
-    const kind = (await this.#options.kindOfCaller?.(greeting)) ?? 'stranger';
+  async #onGreeting(guest: Guest, greeting: Buffer): Promise<void> {
+    const kind = (await this.#options.kindOfCaller?.(greeting)) ?? 'unauthenticated';
     if (guest.socket.destroyed) return;
-    if (kind === 'stranger') {
+    if (kind === 'unauthenticated') {
       guest.wait(greeting);
-      if (this.#nextTurn === undefined) this.#admitNext();
+      if (this.#admissionTimer === undefined) this.#admitNext();
       return;
     }
     this.#guests.delete(guest);
@@ -141,26 +141,31 @@ export class WaitingRoom {
   }
 
   #admitNext(): void {
-    const { turnsPerSecond } = this.#options;
+    const { admissionsPerSecond } = this.#options;
     const now = performance.now();
-    this.#turns = Math.min(TURNS_AT_ONCE, this.#turns + ((now - this.#refilledAt) / 1000) * turnsPerSecond);
+    this.#admissionsLeft = Math.min(
+      ADMISSIONS_AT_ONCE,
+      this.#admissionsLeft + ((now - this.#refilledAt) / 1000) * admissionsPerSecond,
+    );
     this.#refilledAt = now;
-    clearTimeout(this.#nextTurn);
-    this.#nextTurn = undefined;
-    for (let guest = this.#whoseTurn(); guest; guest = this.#whoseTurn()) {
-      if (this.#turns < 1) {
+    clearTimeout(this.#admissionTimer);
+    this.#admissionTimer = undefined;
+    for (let guest = this.#nextGuest(); guest; guest = this.#nextGuest()) {
+      if (this.#admissionsLeft < 1) {
         const admit = this.#admitNext.bind(this);
-        this.#nextTurn = this.#current.exit(() => setTimeout(admit, 1000 / turnsPerSecond).unref());
+        this.#admissionTimer = this.#current.exit(() =>
+          setTimeout(admit, 1000 / admissionsPerSecond).unref(),
+        );
         return;
       }
-      this.#turns -= 1;
+      this.#admissionsLeft -= 1;
       this.#order.note(guest.place);
       this.#guests.delete(guest);
       this.#current.run(guest, this.#serve, guest.limited());
     }
   }
 
-  #whoseTurn(): Guest | undefined {
+  #nextGuest(): Guest | undefined {
     let next: Guest | undefined;
     for (const guest of this.#guests) {
       if (!guest.isWaiting || guest.socket.destroyed) continue;
@@ -173,7 +178,7 @@ export class WaitingRoom {
 /** A connection that has not proved who it is. */
 class Guest {
   readonly socket: Socket;
-  /** True if the guest has sent its greeting, and needs a turn. */
+  /** True if the guest has sent its greeting, and waits for admission. */
   isWaiting = false;
   place: Place = { address: '', kind: '', lot: 0 };
   /** What the server has not got yet. */

@@ -18,7 +18,7 @@ export interface LostHostsDeps extends Pick<
 }
 
 /**
- * Makes this host the controller where that is its turn, and ends the operations that a lost host has left. Answers from memory if
+ * Makes this host the controller where it is the next candidate, and ends the operations that a lost host has left. Answers from memory if
  * there is nothing to do. Call it regularly.
  * @returns the names of the volumes that this host controls now
  */

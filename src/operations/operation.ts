@@ -19,7 +19,7 @@ export interface OperationKind<Parameters = unknown> {
    */
   readonly isForAnyHost?: boolean;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
-  readonly waitsItsTurn?: boolean;
+  readonly queuesWhenBusy?: boolean;
   /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */
   readonly reservesItself?: boolean;
   /** It replaces no data. So if its host is lost, another one cancels it for a volume of a shared pool. `undo` then runs late. */

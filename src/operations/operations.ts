@@ -45,7 +45,7 @@ export class Operations {
   /**
    * Records a new operation, and returns before it has run.
    * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it and this kind
-   * does not wait its turn
+   * does not queue
    */
   async begin<Parameters>(
     ctx: Ctx,
@@ -199,11 +199,11 @@ export class Operations {
   async #freeVolume(
     ctx: Ctx,
     name: string,
-    { waitsItsTurn }: Pick<OperationKind, 'waitsItsTurn'>,
+    { queuesWhenBusy }: Pick<OperationKind, 'queuesWhenBusy'>,
   ): Promise<VolumeKey> {
     const volume = await this.#deps.records.fetchRecord(ctx, name);
     if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
-    this.#deps.records.rejectIfBusy(waitsItsTurn ? { ...volume, reservation: undefined } : volume);
+    this.#deps.records.rejectIfBusy(queuesWhenBusy ? { ...volume, reservation: undefined } : volume);
     return { name, id: volume.id };
   }
 

@@ -42,8 +42,8 @@ export interface RunnerDeps {
 }
 
 const PROGRESS_MS = 1000;
-/** The pauses of an operation that waits its turn. */
-const TURN = { minMs: 25, maxMs: 1000 };
+/** The pauses of a queued operation. */
+const QUEUE_POLL = { minMs: 25, maxMs: 1000 };
 const RETRY = { minMs: 500, maxMs: 30_000 };
 
 /** Runs what the records ask of this host, until `ctx.signal` aborts. An operation that is interrupted then stays `running`. */
@@ -166,7 +166,7 @@ class Run {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     try {
       const { kind, running } = await this.#prepare(operation);
-      if (operation.step === '' && !kind.reservesItself) await this.#reserveInTurn(ctx, kind);
+      if (operation.step === '' && !kind.reservesItself) await this.#reserveWhenFree(ctx, kind);
       for (const step of remainingSteps(kind, operation)) {
         const entered = await this.#change(life, (now) => enter(now, step, running));
         if (!isAdvancing(entered) || entered.node !== this.#deps.node) return entered;
@@ -223,7 +223,7 @@ class Run {
       volumes,
       parameters: kind.parameters.parse(parameters),
       hold: (ctx, hold) => this.#hold(ctx, hold),
-      reserve: (ctx) => this.#reserveInTurn(ctx, kind),
+      reserve: (ctx) => this.#reserveWhenFree(ctx, kind),
       release: (ctx) => this.#release(ctx, volumes),
       reportProgress: (doneBytes, totalBytes, activity) => {
         this.#progress = { doneBytes, totalBytes, ...(activity !== undefined && { activity }) };
@@ -250,10 +250,10 @@ class Run {
    * While it waits, the record says for what. It keeps no volume meanwhile, because the move of a project keeps each of its volumes
    * until it has all.
    */
-  async #reserveInTurn(ctx: Ctx, { waitsItsTurn }: OperationKind): Promise<void> {
+  async #reserveWhenFree(ctx: Ctx, { queuesWhenBusy }: OperationKind): Promise<void> {
     let recorded = '';
     const order = this.#sortedVolumes();
-    for (let pauseMs = TURN.minMs; ; pauseMs = Math.min(2 * pauseMs, TURN.maxMs)) {
+    for (let pauseMs = QUEUE_POLL.minMs; ; pauseMs = Math.min(2 * pauseMs, QUEUE_POLL.maxMs)) {
       let reserved = 0;
       try {
         for (const volume of order) {
@@ -263,7 +263,7 @@ class Run {
         if (recorded !== '') await this.#change(ctx, (now) => ({ ...now, error: '' }));
         return;
       } catch (reason) {
-        if (!waitsItsTurn || !(reason instanceof ReservedError)) throw reason;
+        if (!queuesWhenBusy || !(reason instanceof ReservedError)) throw reason;
         await this.#release(ctx, order.slice(0, reserved));
         // The busy volume comes first from now on, so that the wait writes no records.
         order.unshift(...order.splice(reserved, 1));

@@ -85,7 +85,7 @@ export class StoppedContainers {
   readonly #ctx: Ctx;
   readonly #deps: StoppedContainersDeps;
   /** By operation: a start waits for the stop before it. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   readonly #writes = new KeyedMutex();
   readonly #pause = new InterruptiblePause();
   readonly #loaded: Promise<void>;
@@ -103,7 +103,7 @@ export class StoppedContainers {
    */
   stop(request: StopRequest): Promise<void> {
     const { only, operation, volumes } = request;
-    return this.#inTurn(operation, async () => {
+    return this.#withLock(operation, async () => {
       await this.#requireReserved(request);
       const running = await this.#deps.engine.runningUsers(this.#ctx, volumes);
       const chosen = running.filter(({ id }) => only?.includes(id) ?? true);
@@ -124,7 +124,7 @@ export class StoppedContainers {
    * @returns one sentence for each container that does not run
    */
   start(operation: string): Promise<string[]> {
-    return this.#inTurn(operation, async () => {
+    return this.#withLock(operation, async () => {
       // The engine goes on with a stop whose caller is gone. A start before its end would do nothing.
       await this.#finishStops(operation);
       const containers = this.#of(operation).toSorted((one, other) => one.startedAtMs - other.startedAtMs);
@@ -225,9 +225,9 @@ export class StoppedContainers {
     return this.#stopped.filter((one) => one.operation === operation);
   }
 
-  async #inTurn<T>(operation: string, work: () => Promise<T>): Promise<T> {
+  async #withLock<T>(operation: string, work: () => Promise<T>): Promise<T> {
     await this.#loaded;
-    return this.#turns.run(operation, this.#ctx.signal, work);
+    return this.#locks.run(operation, this.#ctx.signal, work);
   }
 
   /** If the file cannot be written, this process must forget the containers too: they still run. */

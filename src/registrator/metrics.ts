@@ -5,7 +5,7 @@
  * Process metrics are few, and have the names that dashboards know. prom-client's collectDefaultMetrics would add forty series,
  * a timer that wakes an idle process a hundred times a second, and an observer of each garbage collection.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { PoolSpace } from '../dataplane/pools/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
@@ -46,7 +46,7 @@ export function createMetrics(read: () => MetricsSource): Metrics {
     evaluated,
     async text(cluster) {
       const before = performance.now();
-      await nextTurn();
+      await yieldToEventLoop();
       const source = { ...read(), ...(cluster && { cluster }), eventLoopLagMs: performance.now() - before };
       for (const update of updates) update(source);
       return registry.metrics();

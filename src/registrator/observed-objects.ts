@@ -156,7 +156,7 @@ export class ObservedObjects {
 
   start(): void {
     this.#subscription = this.#options.stream.subscribe((item) => {
-      if (item.kind === 'event') this.#hear(item.event);
+      if (item.kind === 'event') this.#onEvent(item.event);
       // The engine repeats the events since a silent connection was replaced.
       else if (item.gap.reason !== 'renewed') this.#requestLists();
       if (item.kind === 'event')
@@ -233,7 +233,7 @@ export class ObservedObjects {
     await Promise.all(this.#objects().flatMap(({ reporting }) => reporting ?? []));
   }
 
-  #hear(event: DockerEvent): void {
+  #onEvent(event: DockerEvent): void {
     this.#stopping.hear(event);
     const query = this.#queries.get(nameOf({ kind: 'container', id: event.actorId }));
     if (!query || !takesOutOfService(event)) return;

@@ -68,11 +68,11 @@ const PLAIN_TIMEOUT_MS = 5000;
 
 function throughGateway(): Write {
   const agent = new Agent({ keepAlive: true, ca: tls.ca, cert: tls.certificate, key: tls.key });
-  let turn = 0;
+  let round = 0;
   const base64 = (text: string) => Buffer.from(text).toString('base64');
   return (key, nonce) =>
     new Promise((resolve, reject) => {
-      const url = `${endpoints[(turn += 1) % endpoints.length] ?? ''}/v3/kv/put`;
+      const url = `${endpoints[(round += 1) % endpoints.length] ?? ''}/v3/kv/put`;
       const call = request(url, { method: 'POST', agent, timeout: PLAIN_TIMEOUT_MS }, (answer) => {
         answer.resume();
         if (answer.statusCode === 200) answer.on('end', resolve);

@@ -128,13 +128,13 @@ async function runInOwnProcess(part: string): Promise<boolean> {
 async function runAll(): Promise<boolean> {
   const began = performance.now();
   const results: boolean[] = [];
-  const inTurn = async (chosen: readonly Part[]) => {
+  const inSequence = async (chosen: readonly Part[]) => {
     for (const { name } of chosen) results.push(await runInOwnProcess(name));
   };
   console.log(`campaign: ${String(parts.length)} parts, which take several hours`);
   await Promise.all([
-    inTurn(parts.filter(({ isLight }) => !isLight)),
-    inTurn(parts.filter(({ isLight }) => isLight)),
+    inSequence(parts.filter(({ isLight }) => !isLight)),
+    inSequence(parts.filter(({ isLight }) => isLight)),
   ]);
   console.log(`\ntotal time of all parts: ${((performance.now() - began) / 60_000).toFixed(1)} min`);
   return results.every(Boolean);

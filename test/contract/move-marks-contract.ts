@@ -60,12 +60,12 @@ export function describeMoveMarks(
       expect([await store.moveMarks.list(), await store.list()]).toEqual([[], []]);
     });
 
-    it('keeps the note of an arrival until the data has a mark', async () => {
-      expect(await store.moveMarks.readArrival(one)).toBeNull();
-      await store.moveMarks.noteArrival(one, { node: 'two', generation: 1 });
-      expect(await store.moveMarks.readArrival(one)).toEqual({ node: 'two', generation: 1 });
+    it('keeps the note of a cutover until the data has a mark', async () => {
+      expect(await store.moveMarks.readCutover(one)).toBeNull();
+      await store.moveMarks.noteCutover(one, { node: 'two', generation: 1 });
+      expect(await store.moveMarks.readCutover(one)).toEqual({ node: 'two', generation: 1 });
       await store.moveMarks.mark(one, successor);
-      expect(await store.moveMarks.readArrival(one)).toBeNull();
+      expect(await store.moveMarks.readCutover(one)).toBeNull();
     });
   });
 }

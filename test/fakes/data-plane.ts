@@ -108,7 +108,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     snapshots: new Map(),
     captures: new Map(),
     moved: new Map(),
-    arrivals: new Map(),
+    cutovers: new Map(),
     incoming: new Map(),
     adoptedInto: new Map(),
     sharesBlocks: true,

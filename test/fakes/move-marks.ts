@@ -1,5 +1,5 @@
 /** The marks of moves in the store in memory. They pass the same contract as the real ones (contract/move-marks-contract.ts). */
-import type { Arrival, MovedReplica, MoveMarks } from '../../src/dataplane/pools/move-marks.js';
+import type { Cutover, MovedReplica, MoveMarks } from '../../src/dataplane/pools/move-marks.js';
 import type { Effect, SnapshotWorld } from './snapshots.js';
 
 /** What the marks keep, and what they need of the store. */
@@ -7,7 +7,7 @@ export interface MoveMarkWorld extends SnapshotWorld {
   /** By volume ID. The content stays in `contents`. */
   readonly moved: Map<string, FakeMoved>;
   /** By volume ID. */
-  readonly arrivals: Map<string, Arrival>;
+  readonly cutovers: Map<string, Cutover>;
 }
 
 /** A marked replica. */
@@ -42,13 +42,13 @@ export function createFakeMoveMarks(world: MoveMarkWorld, effect: Effect): MoveM
     async delete({ volumeId }) {
       if (!world.moved.has(volumeId)) return;
       await effect(`deleteMoved ${volumeId}`, () => {
-        const { arrivals, contents, generations, moved, snapshots } = world;
-        for (const kept of [arrivals, contents, generations, moved, snapshots]) kept.delete(volumeId);
+        const { cutovers, contents, generations, moved, snapshots } = world;
+        for (const kept of [cutovers, contents, generations, moved, snapshots]) kept.delete(volumeId);
       });
     },
-    noteArrival: ({ volumeId }, arrival) =>
-      effect(`noteArrival ${volumeId}`, () => world.arrivals.set(volumeId, arrival)),
-    readArrival: ({ volumeId }) =>
-      Promise.resolve(world.backing.has(volumeId) ? (world.arrivals.get(volumeId) ?? null) : null),
+    noteCutover: ({ volumeId }, cutover) =>
+      effect(`noteCutover ${volumeId}`, () => world.cutovers.set(volumeId, cutover)),
+    readCutover: ({ volumeId }) =>
+      Promise.resolve(world.backing.has(volumeId) ? (world.cutovers.get(volumeId) ?? null) : null),
   };
 }

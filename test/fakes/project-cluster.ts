@@ -142,7 +142,7 @@ export class ProjectCluster {
     };
     const service = new ProjectMoves(
       { ...deps, ...given, records: known, liveness, moves, settleMs: 0 },
-      this[node].service.turns,
+      this[node].service.locks,
     );
     const routes = new Routes();
     service.serve(ctx, routes);

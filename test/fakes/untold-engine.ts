@@ -12,7 +12,7 @@ export interface Thing {
   readonly running: boolean;
 }
 
-export const turn = () => new Promise((resolve) => setImmediate(resolve));
+export const tick = () => new Promise((resolve) => setImmediate(resolve));
 /** Splits a key such as `container c1` into the kind and the ID. */
 export const split = (key: string) => key.split(' ') as [ObjectKind, string];
 
@@ -99,9 +99,9 @@ export class UnreliableEngine implements EngineObjects {
 
   async #answer<T>(read: () => T): Promise<T> {
     this.#calls += 1;
-    if (this.#random() < 0.5) await turn();
+    if (this.#random() < 0.5) await tick();
     const [answer, fails] = [read(), this.#random() * 10 < this.failuresOfTen];
-    for (let late = this.#random() * 3; late > 1; late -= 1) await turn();
+    for (let late = this.#random() * 3; late > 1; late -= 1) await tick();
     this.#calls -= 1;
     if (!fails) return answer;
     throw new AppError(this.#random() < 0.5 ? 'unavailable' : 'internal', 'simulated failure of the engine');

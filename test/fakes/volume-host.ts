@@ -316,7 +316,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           stopping.abort();
           return Promise.resolve();
         });
-        const converge = (caller: Ctx, name: string) => connected.work.convergeInTurn(caller, name);
+        const converge = (caller: Ctx, name: string) => connected.work.lockAndConverge(caller, name);
         const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
         const runner = {
           node: deps.node,

@@ -14,7 +14,7 @@
 #include "fuzz.h"
 #include "waiting-room.h"
 
-/* A flood has more callers than the room has places. A stranger may wait for 15 s, and then has 15 s for his login. */
+/* A flood has more callers than the room has places. An unauthenticated caller may wait for 15 s, and then has 15 s for his login. */
 enum { FEW = 8, FLOOD = 1000, STAY_MS = 15100, MOST_ROUNDS = 10000 };
 /* The room accepts no more than this without a pause. */
 enum { ACCEPTS_AT_ONCE = 512 };
@@ -116,7 +116,7 @@ static void parse_alone(const struct caller *caller)
     free(received);
 }
 
-static void make_strangers_message(struct caller *caller)
+static void make_unauthenticated_message(struct caller *caller)
 {
     if (one_in(2))
         damage(caller->message, caller->length);
@@ -142,12 +142,12 @@ static void add_caller(void)
     if (caller->is_member)
         send_more(caller, caller->length);
     else
-        make_strangers_message(caller);
+        make_unauthenticated_message(caller);
     parse_alone(caller);
     eventfd_write(listener, 1);
 }
 
-static void act_as_stranger(struct caller *caller)
+static void act_unauthenticated(struct caller *caller)
 {
     if (caller->is_member || caller->fd < 0)
         return;
@@ -174,8 +174,8 @@ static void check_and_hang_up(struct caller *caller, int is_flood)
     const int is_trusted = caller->is_member && has_answer;
     require(is_trusted || !caller->is_member || is_flood, "a member gets through");
     require(is_open || !is_trusted, "a member stays connected");
-    require(!is_open || is_trusted, "a stranger is sent away");
-    reached(is_trusted ? "a member stays" : caller->arrived > 0 ? "a stranger had a turn" : "a stranger had no turn");
+    require(!is_open || is_trusted, "an unauthenticated caller is sent away");
+    reached(is_trusted ? "a member stays" : caller->arrived > 0 ? "an unauthenticated caller was admitted" : "an unauthenticated caller was not admitted");
     close(caller->fd);
 }
 
@@ -203,7 +203,7 @@ void run_case(void)
     while (caller_count < wanted) {
         add_caller();
         for (size_t left = below(is_flood ? 2 : 6); left > 0; left--)
-            act_as_stranger(&callers[below(caller_count)]);
+            act_unauthenticated(&callers[below(caller_count)]);
         if (one_in(is_flood ? 40 : 2))
             pass_time((int64_t)below(is_flood ? 50 : 5000));
     }

@@ -8,7 +8,7 @@
 enum { MOST_BYTES = 6000 };
 
 struct caller {
-    /* It can prove who it is. Every other caller is a stranger. */
+    /* It can prove who it is. Every other caller is unauthenticated. */
     int is_member;
     uint8_t message[MOST_BYTES];
     size_t length;

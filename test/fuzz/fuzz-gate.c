@@ -40,7 +40,7 @@ size_t make_greeting(uint8_t *message, int is_member)
 
 int run_server(void) { return step(0) > 0; }
 
-/* A stranger gets etcd's part of the handshake, or an alert. */
+/* An unauthenticated caller gets etcd's part of the handshake, or an alert. */
 void answer(struct caller *caller, int is_first)
 {
     uint8_t record[200];

@@ -51,7 +51,7 @@ int run_server(void)
 
 void answer(struct caller *caller, int is_first)
 {
-    require(caller->is_member || caller->arrived <= LOGIN_BYTES, "tgtd reads no more from a stranger than a login needs");
+    require(caller->is_member || caller->arrived <= LOGIN_BYTES, "tgtd reads no more from an unauthenticated caller than a login needs");
     if (!caller->is_member || !is_first)
         return;
     openebs_logged_in(caller->server_fd);

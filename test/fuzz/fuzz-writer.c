@@ -110,8 +110,8 @@ static int is_recorded(const char *text)
     return pread(record, line, sizeof line - 1, 0) > 0 && strcmp(line, text) == 0;
 }
 
-/* A stranger completes a session for discovery, which needs no password, or he gets a challenge that he cannot answer. */
-static void play_stranger(void)
+/* An unauthenticated caller completes a session for discovery, which needs no password, or he gets a challenge that he cannot answer. */
+static void play_unauthenticated(void)
 {
     uint8_t header[HEADER_BYTES];
     const int is_discovery = one_in(2);
@@ -123,7 +123,7 @@ static void play_stranger(void)
     if (is_discovery)
         complete_login(FIRST, header);
     require(is_recorded(nobody), "a peer without the password does not become the writer");
-    reached("a stranger is ignored");
+    reached("an unauthenticated caller is ignored");
 }
 
 static void play_rival(void)
@@ -168,7 +168,7 @@ void set_up(void)
 void run_case(void)
 {
     if (one_in(2))
-        play_stranger();
+        play_unauthenticated();
     else
         play_initiator();
     close(FIRST);

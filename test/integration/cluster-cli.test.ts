@@ -53,7 +53,7 @@ const answer =
   () => ({ status, body });
 
 /** Sends these answers in turn, then repeats the last one. */
-function inTurn(...bodies: readonly unknown[]): Route {
+function inSequence(...bodies: readonly unknown[]): Route {
   let at = 0;
   return () => ({ body: bodies[Math.min(at++, bodies.length - 1)] });
 }
@@ -139,7 +139,7 @@ describe('docker openebs cluster init', () => {
       'POST /v1/cluster/init': restarts(
         { cluster: 'c1', advertise: ADDRESS },
         {
-          'GET /v1/cluster': inTurn(
+          'GET /v1/cluster': inSequence(
             clusterWith({}, 'etcd does not answer since 1 s'),
             clusterWith({}, 'etcd does not answer since 2 s'),
             clusterWith({}),
@@ -185,7 +185,7 @@ describe('docker openebs cluster init', () => {
     const moves = (): void => {
       plugin.routes = {
         ...tokens,
-        'GET /v1/cluster': inTurn(
+        'GET /v1/cluster': inSequence(
           clusterWith({ formation: { ...formation, advertise: '10.0.0.9' } }),
           clusterWith({}),
         ),
@@ -312,7 +312,11 @@ describe('docker openebs cluster join', () => {
 
   it('waits until the host is in the cluster', async () => {
     joins({
-      'GET /v1/cluster': inTurn(clusterWith({ id: null }), clusterWith({ id: 'c2' }, 'no leader'), joined),
+      'GET /v1/cluster': inSequence(
+        clusterWith({ id: null }),
+        clusterWith({ id: 'c2' }, 'no leader'),
+        joined,
+      ),
     });
     const options = ['--advertise', '10.0.0.2', '--discovery', 'static:10.0.0.1'];
     const { code, out, err } = await run('cluster', 'join', 'SECRET', ...options);
@@ -327,7 +331,7 @@ describe('docker openebs cluster join', () => {
 
   it('waits for a plugin that has just been installed', async () => {
     joins({ 'GET /v1/cluster': answer(joined) });
-    const health = inTurn({ isStarting: true }, { isStarting: false });
+    const health = inSequence({ isStarting: true }, { isStarting: false });
     plugin.routes = { ...plugin.routes, 'GET /v1/health': health };
     expect(await run('cluster', 'join', 'SECRET')).toMatchObject({
       code: 0,
@@ -370,7 +374,7 @@ describe('docker openebs cluster join', () => {
     vi.useFakeTimers({ toFake: ['performance'] });
     onTestFinished(() => void vi.useRealTimers());
     const starting = clusterWith({ id: 'c2' }, 'etcd cannot be reached (connect ECONNREFUSED)');
-    const next = inTurn(starting, starting, starting, {
+    const next = inSequence(starting, starting, starting, {
       ...joined,
       formation: { ...formation, role: 'spare' },
     });
@@ -598,7 +602,11 @@ describe('docker openebs cluster ca', () => {
     plugin.routes = {
       'GET /v1/cluster': answer(clusterWith({})),
       [`POST ${CA}`]: answer(begun),
-      [`GET ${CA}`]: inTurn(begun, authority('old', rotation('forget', ['a', true, null])), authority('new')),
+      [`GET ${CA}`]: inSequence(
+        begun,
+        authority('old', rotation('forget', ['a', true, null])),
+        authority('new'),
+      ),
     };
     const { code, out, err } = await runWith(typing('c1'), 'cluster', 'ca', '--rotate');
     expect([code, out]).toEqual([0, like(/^authority +SHA-256 new\n/)]);
@@ -644,7 +652,7 @@ describe('docker openebs cluster recover, restore', () => {
 
   it('recover asks for the cluster ID', async () => {
     plugin.routes = {
-      'GET /v1/cluster': inTurn(
+      'GET /v1/cluster': inSequence(
         clusterWith({}, 'no leader'),
         clusterWith({}, 'no leader'),
         clusterWith({ formation: { ...formation, change: 'x' } }),
@@ -726,7 +734,7 @@ describe('docker openebs cluster leave', () => {
     ],
   });
   const own = {
-    'GET /v1/cluster': inTurn(
+    'GET /v1/cluster': inSequence(
       clusterWith({ id: null, formation: alone }),
       clusterWith({ formation: alone }),
       clusterWith({ id: 'c9', formation: alone }),
@@ -821,7 +829,7 @@ describe('docker openebs: nodes and voters', () => {
     plugin.routes = {
       'GET /v1/nodes': nodes,
       'DELETE /v1/nodes/*': answer({}),
-      'GET /v1/cluster': inTurn(withMember, clusterWith({})),
+      'GET /v1/cluster': inSequence(withMember, clusterWith({})),
     };
     const removed = { code: 0, out: 'removed host b from the cluster\n', err: 'removing its etcd member\n' };
     expect(await run('cluster', 'remove-node', 'b')).toEqual(removed);

@@ -215,9 +215,9 @@ const CHANGES: readonly Change[] = [
     change: (replica) => store.moveMarks.unmark({ ...replica, generation: 3 }),
   },
   {
-    title: 'the note of an arrival',
+    title: 'the note of a cutover',
     before: create,
-    change: (replica) => store.moveMarks.noteArrival(replica, { node: 'two', generation: 2 }),
+    change: (replica) => store.moveMarks.noteCutover(replica, { node: 'two', generation: 2 }),
   },
   {
     title: 'the last pass of a move',

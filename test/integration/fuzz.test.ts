@@ -33,8 +33,8 @@ const roomOutcomes = [
   'a flood',
   'a member stays',
   'a rush',
-  'a stranger had a turn',
-  'a stranger had no turn',
+  'an unauthenticated caller was admitted',
+  'an unauthenticated caller was not admitted',
 ];
 
 const fuzzers: readonly Fuzzer[] = [
@@ -56,7 +56,11 @@ const fuzzers: readonly Fuzzer[] = [
     own: ['fuzz-writer.c'],
     linked: ['writer.c'],
     cases: 3000,
-    outcomes: ['a process logs in and out', 'a second process is refused', 'a stranger is ignored'],
+    outcomes: [
+      'a process logs in and out',
+      'a second process is refused',
+      'an unauthenticated caller is ignored',
+    ],
     bug: {
       file: 'writer.c',
       right: 'char process[2 * PROCESS_BYTES + 1];\n    const',

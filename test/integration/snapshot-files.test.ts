@@ -518,7 +518,7 @@ it('an exchange waits for a clone that copies its snapshot', async () => {
   const cloning = snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
   await copying.promise;
   const exchanging = exchange(replica, 'a');
-  // This would have its turn after the exchange, if that did not wait.
+  // This would get the lock after the exchange, if that did not wait.
   await take(replica, 'b');
   expect(await names(replica)).toEqual(['a', 'b']);
   mayEnd.resolve(undefined);

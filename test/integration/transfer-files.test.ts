@@ -7,7 +7,7 @@ import {
   MIB,
   allocatedBytes,
   ctx,
-  expectArrival,
+  expectTransferred,
   expectNoJobs,
   host,
   prepare,
@@ -33,7 +33,7 @@ it('only changes travel, and holes stay holes', async () => {
   writeAt(file, Buffer.alloc(4 * KIB), 138 * MIB + CHUNK);
   run('fallocate', '--punch-hole', '--offset', String(10 * MIB), '--length', String(100 * MIB), file);
   expect((await pull(move, true)).sentBytes).toBe(2 * CHUNK);
-  await expectArrival(move);
+  await expectTransferred(move);
   expect(allocatedBytes(move.moved)).toBeLessThan(30 * 4 * KIB);
   await expectNoJobs();
 });
@@ -55,7 +55,7 @@ it('a pass goes on where a broken connection or a cancel has ended the one befor
   });
   await expectNoJobs();
   expect((await pull(move, true)).sentBytes).toBeLessThanOrEqual(8 * MIB);
-  await expectArrival(move);
+  await expectTransferred(move);
 });
 
 it('data that changes on its way is found when it is read back, and travels again', async () => {
@@ -67,5 +67,5 @@ it('data that changes on its way is found when it is read back, and travels agai
   await expect(damaged).rejects.toThrow('the disk of pool ext4 has returned other data than was sent');
   await expect(transfers.adopt(ctx, move.moved)).rejects.toMatchObject({ code: 'not_found' });
   expect((await pull(move, true)).sentBytes).toBe(CHUNK);
-  await expectArrival(move);
+  await expectTransferred(move);
 });

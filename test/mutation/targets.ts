@@ -25,7 +25,7 @@ export const TARGETS: readonly Target[] = [
   {
     sources: [
       'volumes/using/{attach,fencing,plan}.ts',
-      'volumes/storing/{admissions,arrivals,plan}.ts',
+      'volumes/storing/{admissions,cutover,plan}.ts',
       'volumes/records/volume-records.ts',
       'volumes/requests/removal.ts',
       'volumes/upkeep/{leftovers,orphaned-items}.ts',

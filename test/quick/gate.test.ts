@@ -1,4 +1,4 @@
-/** The gate, with sanitizers, in front of a real etcd. campaign/cluster/strangers.test.ts floods it on real hosts. */
+/** The gate, with sanitizers, in front of a real etcd. campaign/cluster/unauthenticated.test.ts floods it on real hosts. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -103,7 +103,7 @@ it.each([
   expect(socket.destroyed).toBe(true);
 });
 
-it('keeps a limited number of strangers, and lets a client through from their address', async () => {
+it('keeps a limited number of unauthenticated callers, and lets a client through from their address', async () => {
   await Promise.all(open(silent, 600).map(connected));
   await Promise.all(open(garbage, 400).map(connected));
   await waitFor('the oldest have left', () => opened.filter(({ destroyed }) => !destroyed).length <= 512);
@@ -111,7 +111,7 @@ it('keeps a limited number of strangers, and lets a client through from their ad
   expect(opened.filter(({ destroyed }) => !destroyed).length).toBeGreaterThan(100);
 });
 
-it('lets a new kind of client through while a stranger at another address varies his greeting', async () => {
+it('lets a new kind of client through while an unauthenticated caller at another address varies his greeting', async () => {
   // Their greeting has another length than that of `ask`, so the gate does not expect it.
   const asPeer: Attack = (victim) => {
     const socket = connectTls({ ...victim, ...credentials(), ALPNProtocols: ['http/1.1', 'x'.repeat(200)] });

@@ -203,8 +203,8 @@ function loginHeader(opcode: number, flags: number, dataLength: number): Buffer 
   return header;
 }
 
-it('a stranger without the password does not become the writer', async () => {
-  const keys = Buffer.from('InitiatorName=iqn.2016-09.com.stranger\0SessionType=Discovery\0\0\0\0');
+it('a caller without the password does not become the writer', async () => {
+  const keys = Buffer.from('InitiatorName=iqn.2016-09.com.attacker\0SessionType=Discovery\0\0\0\0');
   const note = readFileSync(join(directory, 'spec/writer'), 'utf8');
   const socket = connect(port, '127.0.0.1');
   const ask = async (flags: number) => {

@@ -47,7 +47,7 @@ export const undoFaults: readonly Fault[] = [
       await killPlugin(host);
       await taking;
       await waitFor('the plugin answers', () => snapshotsOf(host, volume), { ignoreErrors: true });
-      // It waits for its turn, so the first one has ended afterwards.
+      // It is queued, so the first one has ended afterwards.
       await snapshotOk(host, `create --yes ${volume} second`);
       for (const { name } of await snapshotsOf(host, volume))
         await checkInClone(host, `${volume}@${name}`, acked);

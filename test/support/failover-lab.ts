@@ -102,8 +102,8 @@ export class FailoverLab {
       { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
     const { services } = this.shop;
-    const isReady = ({ arrival, problems, running, standby, version }: FailoverRecord) =>
-      !arrival &&
+    const isReady = ({ takeover, problems, running, standby, version }: FailoverRecord) =>
+      !takeover &&
       problems.length === 0 &&
       standby !== null &&
       version !== null &&

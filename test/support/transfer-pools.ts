@@ -121,7 +121,7 @@ const namesIn = (directory: string) => fs.readdirSync(directory).filter((name) =
 export const allocatedBytes = (replica: Replica) => fs.statSync(host.fileOf(replica)).blocks * 512;
 
 /** Adopts the data, and checks each byte of it, and that nothing else remains. */
-export async function expectArrival({ source, moved }: Move, snapshots: string[] = []): Promise<void> {
+export async function expectTransferred({ source, moved }: Move, snapshots: string[] = []): Promise<void> {
   await transfers.adopt(ctx, moved);
   await store.verify(moved);
   run('cmp', host.fileOf(source), host.fileOf(moved));

@@ -272,7 +272,7 @@ describe('the roles', () => {
     expect([stdout, stderr]).toEqual(['2 192.0.2.1: 2  110', '']);
   });
 
-  it('do not take a stranger that connects while the target starts for the connection of another program', () => {
+  it('do not take an unauthenticated caller that connects while the target starts for the connection of another program', () => {
     const program = `
       my @tables;
       { no warnings; *Target::connected = sub { @{ shift @tables } }; *Target::tgtd_sockets = sub { 0, 11 } }

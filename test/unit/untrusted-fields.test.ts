@@ -26,7 +26,7 @@ import { stub } from '../support/stub.js';
 /** By record or kind of operation: the text fields that are only shown, compared, or used as keys of other records. */
 const HARMLESS: Readonly<Record<string, string>> = {
   alive: 'node since boot addresses',
-  arrival: 'node hostname',
+  pendingJoin: 'node hostname',
   attachment: 'volume node attachedAt',
   backup: 'repository dueAt',
   backupDefault: 'backupSchedule backupRepository since',

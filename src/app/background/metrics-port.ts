@@ -1,4 +1,4 @@
-/** Serves the metrics, and nothing else, at the TCP address of the setting METRICS_LISTEN. Each caller is a stranger. */
+/** Serves the metrics, and nothing else, at the TCP address of the setting METRICS_LISTEN. No caller is authenticated. */
 import { createServer, type RequestListener } from 'node:http';
 import type { ListenAddress } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
@@ -22,7 +22,7 @@ export async function openMetricsPort(
   read: () => Promise<Metrics>,
 ): Promise<void> {
   const server = createServer(answerOnce(createAnswer(ctx, read)));
-  const room = new WaitingRoom(server, { turnsPerSecond: REQUESTS_PER_SECOND });
+  const room = new WaitingRoom(server, { admissionsPerSecond: REQUESTS_PER_SECOND });
   // Later errors concern single connections, for example if there are no more file descriptors.
   server.on('error', () => undefined);
   await listenBounded(server, address).catch((reason: unknown) => {

@@ -23,14 +23,14 @@ export function createContextFollower(
   ctx: Ctx,
   deps: ContextFollowerDeps,
 ): (hosts: readonly string[]) => void {
-  const turns = new KeyedMutex();
+  const locks = new KeyedMutex();
   let known: readonly string[] = [];
   const update = () => retryUntilDone(ctx, 'update the Docker contexts', () => updateAll(ctx, deps, known));
   return (hosts) => {
     if (hosts.join() === known.join()) return;
     known = hosts;
     // Fails only when the plugin stops.
-    turns.run('', ctx.signal, update).catch(() => undefined);
+    locks.run('', ctx.signal, update).catch(() => undefined);
   };
 }
 

@@ -44,7 +44,7 @@ const creationOf = (name: string, Mounts: readonly object[]) => ({
 export class HostFiles {
   readonly #client: EngineClient;
   readonly #helper: string;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   /** @param helper name of the container that exists while a file is read or written. It is fixed, so a crash leaves at most one */
   constructor(client: EngineClient, helper: string) {
@@ -104,12 +104,12 @@ export class HostFiles {
    * @throws if it is missing; `invalid_argument` if it is too large
    */
   pack(ctx: Ctx, file: string): Promise<Buffer> {
-    return this.#packWhole(ctx, this.#underItsName(file));
+    return this.#packWhole(ctx, this.#mountUnderBaseName(file));
   }
 
   /** Returns a tar archive of a directory of this host, without its content. */
   async packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return withoutContent(await this.#pack(ctx, this.#underItsName(directory), HEADER_BYTES));
+    return withoutContent(await this.#pack(ctx, this.#mountUnderBaseName(directory), HEADER_BYTES));
   }
 
   /** Writes what was packed at this path. */
@@ -117,7 +117,7 @@ export class HostFiles {
     return this.#unpack(ctx, host, path.dirname(file), archive);
   }
 
-  #underItsName(file: string): Mounted {
+  #mountUnderBaseName(file: string): Mounted {
     return { host: this.#client.own(), file, inside: path.join(INSIDE, path.basename(file)) };
   }
 
@@ -158,7 +158,7 @@ export class HostFiles {
   ): Promise<T> {
     const client = this.#client;
     const container = `/containers/${this.#helper}`;
-    return this.#turns.run('', ctx.signal, async () => {
+    return this.#locks.run('', ctx.signal, async () => {
       // The helper is also removed if the caller has gone.
       const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, HELPER_MS);
       const remove = () => client.ask(lasting, host, { method: 'DELETE', path: container, version: '' });

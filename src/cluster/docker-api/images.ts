@@ -24,7 +24,7 @@ const PULLED_MS = 10 * 60_000;
 const OFFERED_MS = 5000;
 
 /** The events with which a host gets an image. */
-const ARRIVALS = ['load', 'pull', 'tag'];
+const ADDING_ACTIONS = ['load', 'pull', 'tag'];
 
 interface Offer extends Copy {
   /** By the monotonic clock. */
@@ -138,12 +138,12 @@ export class Images {
     const taggedAt = Date.parse(asText(asObject(there.image['Metadata'])['LastTagTime'])) || 0;
     const since = Math.max(createdAt(there), taggedAt, usedAt);
     // A load can be a copy from another host, so it does not justify an image that is known to be older.
-    const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ARRIVALS;
-    const [chosenAt, arrivedAt] = await Promise.all([
+    const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ADDING_ACTIONS;
+    const [chosenAt, addedAt] = await Promise.all([
       this.#lastEvent(ctx, here, { name, since, actions: choices }),
-      this.#lastEvent(ctx, there, { name, since, actions: ARRIVALS }),
+      this.#lastEvent(ctx, there, { name, since, actions: ADDING_ACTIONS }),
     ]);
-    return chosenAt > arrivedAt;
+    return chosenAt > addedAt;
   }
 
   /** In nanoseconds since 1970; 0 if the engine remembers none. */

@@ -46,8 +46,8 @@ export class Engines {
   readonly #deps: EnginesDeps;
 
   /** Connections that are being opened. */
-  readonly #turns = new KeyedMutex();
-  #turn = 0;
+  readonly #locks = new KeyedMutex();
+  #slot = 0;
 
   constructor(deps: EnginesDeps) {
     this.#deps = deps;
@@ -79,10 +79,10 @@ export class Engines {
    */
   async open(ctx: Ctx, { peer }: Pick<EngineHost, 'peer'>): Promise<Duplex> {
     if (peer === null) return this.#openOwn(withDeadline(ctx, OPEN_MS));
-    this.#turn = (this.#turn + 1) % AT_ONCE;
+    this.#slot = (this.#slot + 1) % AT_ONCE;
     // Without this limit, clients that retry would make the queue for a slow host longer and longer.
     const { signal } = withDeadline(ctx, BACKLOG_WAIT_MS);
-    const opened = this.#turns.run(`${peer.node} ${String(this.#turn)}`, signal, () => {
+    const opened = this.#locks.run(`${peer.node} ${String(this.#slot)}`, signal, () => {
       const route = this.#deps.unavailableMs(peer.node) === 0 ? liveEngineRoute : engineRoute;
       return this.#deps.link.tunnel(ctx, peer.node, route, undefined);
     });

@@ -9,7 +9,7 @@ import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import type { Certificates } from '../certificates/certificates.js';
 import { type Membership, urlsOf } from '../members/membership.js';
-import { expectArrival } from '../rotation/arrival.js';
+import { recordPendingJoin } from '../rotation/pending-joins.js';
 import {
   BODY_LIMIT_BYTES,
   JOIN_PATH,
@@ -52,7 +52,7 @@ async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnsw
   await deps.tokens.check(ctx, id, secret);
   await rejectDuplicates(ctx, deps, parsed.data);
   await deps.tokens.use(ctx, id, attempt);
-  await expectArrival(ctx, deps.state, parsed.data);
+  await recordPendingJoin(ctx, deps.state, parsed.data);
   ctx.log.info({ node, hostname }, 'a host joins the cluster');
   return describeCluster(ctx, deps);
 }

@@ -89,7 +89,7 @@ async function checkAuthority(
   const socket = connect({ host, port, ...tlsFor(token), rejectUnauthorized: false });
   try {
     await reach(ctx, socket, 'connect', CONNECT_MS);
-    // The host is there, but the connections of strangers may be ahead of this one.
+    // The host is there, but the connections of unauthenticated callers may be ahead of this one.
     await reach(ctx, socket, 'secureConnect', BACKLOG_WAIT_MS);
     const { issuerCertificate } = socket.getPeerCertificate(true) as {
       issuerCertificate?: { raw?: Buffer };

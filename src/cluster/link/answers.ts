@@ -46,7 +46,7 @@ export class Answers {
     this.#deps = deps;
   }
 
-  /** Returns the node ID of the host that has sent the request, or null for a stranger. */
+  /** Returns the node ID of the host that has sent the request, or null for an unauthenticated caller. */
   callerOf({ socket, headers }: IncomingMessage): string | null {
     return socket instanceof TLSSocket ? this.#deps.trust.identify(socket, String(headers[FROM_NODE])) : null;
   }

@@ -20,12 +20,12 @@ export interface HostLinkOptions {
   /** The time between two checks of the hosts that have open connections. */
   readonly checkMs?: number;
   /** How long a request may take to arrive, unless it is the call of a route by a host. */
-  readonly strangerMs?: number;
+  readonly requestTimeoutMs?: number;
 }
 
 /** The default time between two checks, and the time that a host has to answer one. */
 const CHECK_MS = 5000;
-const STRANGER_MS = 15_000;
+const REQUEST_TIMEOUT_MS = 15_000;
 
 /** The link of this host. It works until the signal of its context aborts. */
 export class HostLink extends Routes implements Link {
@@ -47,10 +47,16 @@ export class HostLink extends Routes implements Link {
   /** Starts to accept calls, if this host has an address. Retries until the port is free, and then resolves. Never rejects. */
   async listen(): Promise<void> {
     const ctx = this.#ctx;
-    const { node, trust, address, strangerMs = STRANGER_MS } = this.#options;
+    const { node, trust, address, requestTimeoutMs = REQUEST_TIMEOUT_MS } = this.#options;
     if (trust === null || address === null) return;
     await retryUntilDone(ctx, 'listen for other hosts', async () => {
-      await listen(ctx, address, { node, trust, routes: this, connections: this.#connections, strangerMs });
+      await listen(ctx, address, {
+        node,
+        trust,
+        routes: this,
+        connections: this.#connections,
+        requestTimeoutMs,
+      });
       ctx.log.info({ address: address.host, port: address.port }, 'listening for other hosts');
     }).catch(() => undefined);
   }

@@ -80,7 +80,7 @@ export interface PublicRoute {
   readonly maxBytes: number;
   /** `body` is undefined if it is not JSON. */
   answer(ctx: Ctx, body: unknown): Promise<object>;
-  /** Returns the key of each holder whose pass skips the wait for a turn (pass.ts). */
+  /** Returns the key of each holder whose pass skips the wait for admission (pass.ts). */
   passKeys(ctx: Ctx): Promise<ReadonlyMap<string, string>>;
 }
 

@@ -25,17 +25,17 @@ export function createPassCheck(ctx: Ctx, deps: PassCheckDeps): (greeting: Buffe
   const readTokens = async () => {
     await sleep(TOGETHER_MS, ctx.signal);
     nextRead = null;
-    // If the read fails, the caller waits like a stranger, and its request gets the reason.
+    // If the read fails, the caller waits like one without a pass, and its request gets the reason.
     return deps.routes.passKeys(withDeadline(ctx, READ_MS)).catch(() => null);
   };
   return async (greeting) => {
     const pass = findPass(greeting);
-    if (pass === null) return 'stranger';
+    if (pass === null) return 'unauthenticated';
     const isHost = pass.holder.startsWith(HOST_PASS);
     const key = isHost
       ? deps.trust.passKey(pass.holder)
       : (await (nextRead ??= readTokens()))?.get(pass.holder);
-    if (key === undefined || !isMadeWith(pass, key) || used.has(pass.nonce)) return 'stranger';
+    if (key === undefined || !isMadeWith(pass, key) || used.has(pass.nonce)) return 'unauthenticated';
     // The nonce is copied, because it is a slice that would keep the whole greeting in memory.
     used.set(Buffer.from(pass.nonce).toString(), true);
     return isHost ? 'trusted' : 'invited';

@@ -14,12 +14,12 @@ import type { Trust } from './trust.js';
 /** What the server needs. */
 export interface ServerDeps extends AnswersDeps {
   readonly trust: Trust;
-  /** How long a stranger has to send its request after the head. */
-  readonly strangerMs: number;
+  /** How long an unauthenticated caller has to send its request after the head. */
+  readonly requestTimeoutMs: number;
 }
 
 /** A handshake and a request cost about 5 ms of processor time. */
-const STRANGERS_PER_SECOND = 5;
+const ADMISSIONS_PER_SECOND = 5;
 const HANDSHAKE_MS = 5000;
 const HEADERS_MS = 15_000;
 const TIMEOUT_CHECK_MS = 2000;
@@ -29,10 +29,10 @@ const TIMEOUT_CHECK_MS = 2000;
  * @throws the error of the system if the address is not available
  */
 export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps): Promise<void> {
-  const { routes, strangerMs, trust } = deps;
-  const server = createTlsServer(trust, new Answers(ctx, deps), strangerMs);
+  const { routes, requestTimeoutMs, trust } = deps;
+  const server = createTlsServer(trust, new Answers(ctx, deps), requestTimeoutMs);
   const kindOfCaller = createPassCheck(ctx, { trust, routes });
-  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, kindOfCaller });
+  const room = new WaitingRoom(server, { admissionsPerSecond: ADMISSIONS_PER_SECOND, kindOfCaller });
   // A host has no valid pass while the hosts change to a new certificate authority.
   server.on('secureConnection', (socket) => {
     if (trust.identify(socket, '') !== null) room.trustCurrent();
@@ -46,13 +46,13 @@ export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps
   });
 }
 
-function createTlsServer(trust: Trust, answers: Answers, strangerMs: number): Server {
-  // Whoever uses a public route counts as a stranger, because only calls of routes are watched for a loss of trust (connections.ts).
+function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: number): Server {
+  // Whoever uses a public route counts as unauthenticated, because only calls of routes are watched for a loss of trust (connections.ts).
   const isFromHost = (request: IncomingMessage) =>
     request.url?.startsWith(ROUTE_PREFIX) === true && answers.callerOf(request) !== null;
   const answerHost: RequestListener = (request, response) => void answers.answer(request, response);
-  const answerStranger = answerOnce((request, response) => {
-    limitTime(request, strangerMs);
+  const answerUnauthenticated = answerOnce((request, response) => {
+    limitTime(request, requestTimeoutMs);
     answerHost(request, response);
   });
   let presented = trust.serverTls();
@@ -66,11 +66,11 @@ function createTlsServer(trust: Trust, answers: Answers, strangerMs: number): Se
     rejectUnauthorized: false,
     // A tunnel must still carry output after the input has ended.
     allowHalfOpen: true,
-    // A stranger who asks for a tunnel gets an ordinary answer.
+    // An unauthenticated caller who asks for a tunnel gets an ordinary answer.
     shouldUpgradeCallback: isFromHost,
   };
   const server = createServer(options, (request, response) => {
-    (isFromHost(request) ? answerHost : answerStranger)(request, response);
+    (isFromHost(request) ? answerHost : answerUnauthenticated)(request, response);
   });
   server.on('upgrade', (request, caller, head) => void answers.openTunnel(request, caller, head));
   // This runs before Node's own listener, which starts TLS, so the new connection already uses the current certificates.

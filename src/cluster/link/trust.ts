@@ -18,6 +18,6 @@ export interface Trust {
    * @param claimed the node ID that the caller has named, which counts only if its certificate does not tell hosts apart
    */
   identify(socket: TLSSocket, claimed: string): string | null;
-  /** Returns the key for the passes of this holder, if it is a host. It must cost little, because strangers can name any holder. */
+  /** Returns the key for the passes of this holder, if it is a host. It must cost little, because unauthenticated callers can name any holder. */
   passKey(holder: string): string | undefined;
 }

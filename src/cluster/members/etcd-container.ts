@@ -52,28 +52,28 @@ export async function ensureOwnEtcd(ctx: Ctx, options: EtcdContainerOptions): Pr
   const { paths } = options;
   await mkdir(paths.view(paths.etcdData), { recursive: true, mode: 0o700 });
   const identity = (await readMemberIdentity(paths)) ?? (await createMemberIdentity(paths));
-  return runMember(ctx, options, identity, 'its turn');
+  return runMember(ctx, options, identity, 'may restart');
 }
 
 /** Whether this host may restart a healthy member now to change its image, settings or trusted authorities. */
-export type Turn = 'its turn' | 'not its turn';
+export type RestartPermission = 'may restart' | 'must wait';
 
 /**
  * Starts the member, and resolves when it serves requests. Idempotent.
- * @returns false if a restart has to wait for its turn
+ * @returns false if a restart has to wait for permission
  */
 export async function runMember(
   ctx: Ctx,
   options: EtcdContainerOptions,
   identity: MemberIdentity,
-  turn: Turn,
+  permission: RestartPermission,
 ): Promise<boolean> {
   const { paths, roles } = options;
   const wanted = containerOf(options, identity);
   const { status: found, forgotten } = await roles.observe(ctx, ETCD_CONTAINER);
   // If the engine reports a running container as exited, the plugin must recreate it, as one with an outdated image.
   const status = found && forgotten === true ? { ...found, image: '' } : found;
-  if (turn === 'not its turn' && (await canWait(options, status, wanted))) return false;
+  if (permission === 'must wait' && (await canWait(options, status, wanted))) return false;
   // It is safe to recreate an outdated container: volumes keep working while etcd restarts, which takes about a second, and
   // acknowledged writes are on disk.
   const isOutdated = status !== null && status.state !== 'draining' && status.image !== options.image;
@@ -168,7 +168,7 @@ function configurationOf(
   { port, advertise }: EtcdContainerOptions,
   { token, name, initialCluster }: MemberIdentity,
 ) {
-  // Other hosts reach these ports through the gate, which bounds what strangers cost (plugin/roles/gate.c).
+  // Other hosts reach these ports through the gate, which bounds what unauthenticated callers cost (plugin/roles/gate.c).
   const loopback = urlsOf(LOOPBACK, port);
   const { clientUrl, peerUrl } = urlsOf(advertise ?? LOOPBACK, port);
   const security = (side: 'server' | 'peer') => ({

@@ -34,7 +34,7 @@ const IDLE_AFTER_MS = 30_000;
 const SLOW_MS = 30_000;
 /** How long a look at the status waits for a new round. */
 const REFRESH_MS = 1000;
-const TURN_TIMEOUT_MS = 60_000;
+const ROUND_TIMEOUT_MS = 60_000;
 const SOON_MS = 100;
 /** How often to check whether a recovery has created a newer etcd: first soon after the plugin starts. */
 const SEARCH_MS = 5 * 60_000;
@@ -112,7 +112,7 @@ export class Formation {
       const hasChanged = await this.#runRound(ctx);
       this.#roundEnded.resolve(undefined);
       this.#roundEnded = Promise.withResolvers();
-      if (hasChanged || !this.#isWell()) this.#busyAt = performance.now();
+      if (hasChanged || !this.#isStable()) this.#busyAt = performance.now();
       const isIdle = this.#isIdle();
       if (!isIdle) await sleep(hasChanged ? SOON_MS : FAST_MS, ctx.signal);
       if (await this.#pause.sleep(isIdle ? SLOW_MS : 0, ctx.signal)) this.#busyAt = performance.now();
@@ -124,7 +124,7 @@ export class Formation {
     return performance.now() - this.#busyAt >= IDLE_AFTER_MS;
   }
 
-  #isWell(): boolean {
+  #isStable(): boolean {
     const seen = this.#seen;
     if (seen === null || this.#problem !== null || this.#memberRestart.view !== null) return false;
     const isHealthy = seen.members.every(({ learner, unreachableMs }) => !learner && unreachableMs === 0);
@@ -156,7 +156,7 @@ export class Formation {
   async #runRound(ctx: Ctx): Promise<boolean> {
     try {
       const hasChanged =
-        (await this.#updateMembers(withDeadline(ctx, TURN_TIMEOUT_MS))) ||
+        (await this.#updateMembers(withDeadline(ctx, ROUND_TIMEOUT_MS))) ||
         (this.#seen !== null && (await this.#maintain(ctx, this.#seen)));
       this.#problem = null;
       return hasChanged;

@@ -23,7 +23,7 @@ import {
   CONFIGURATION,
   LOOPBACK,
   ensureOwnEtcd,
-  type Turn,
+  type RestartPermission,
   runMember,
 } from './etcd-container.js';
 
@@ -42,7 +42,7 @@ export class MemberContainer {
   readonly #deps: MemberContainerDeps;
   /** Prevents one task from starting the member while another one removes it. */
   readonly #mutex = new KeyedMutex();
-  /** The member needs a restart and waits for its turn. */
+  /** The member needs a restart and waits for the restart lock. */
   isDue = false;
   #failure: MemberFailure | null = null;
   /** Image and spec hash of the container when it was last found working. Saves reading files at each check. */
@@ -53,25 +53,25 @@ export class MemberContainer {
   }
 
   /** Starts the member, if this host has one: its own if it runs alone, in a cluster the one that the manager assigned. */
-  async ensure(ctx: Ctx, turn: Turn = 'not its turn'): Promise<void> {
+  async ensure(ctx: Ctx, permission: RestartPermission = 'must wait'): Promise<void> {
     this.isDue = !(await this.#exclusive(ctx, async () => {
       await this.#rejectWrongData(ctx);
       const options = this.#options();
       if (options.advertise === null) return ensureOwnEtcd(ctx, options);
       const identity = await readMemberIdentity(options.paths);
-      return identity === null || runMember(ctx, options, identity, turn);
+      return identity === null || runMember(ctx, options, identity, permission);
     }));
   }
 
   restart(ctx: Ctx): Promise<void> {
     // If the restart fails, the next `ensure` finds out whether the member still needs one.
     this.isDue = false;
-    return this.ensure(ctx, 'its turn');
+    return this.ensure(ctx, 'may restart');
   }
 
   /** Starts a new member that the manager has assigned to this host. */
   run(ctx: Ctx, identity: MemberIdentity): Promise<boolean> {
-    return this.#exclusive(ctx, () => runMember(ctx, this.#options(), identity, 'its turn'));
+    return this.#exclusive(ctx, () => runMember(ctx, this.#options(), identity, 'may restart'));
   }
 
   retire(ctx: Ctx): Promise<void> {

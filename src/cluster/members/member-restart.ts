@@ -61,7 +61,7 @@ export class MemberRestart {
     const limited = withDeadline(ctx, RESTART_MS);
     try {
       const step = planRestart(observed, local.memberId, await lock.busy(limited));
-      return step.kind === 'wait' ? this.#wait(step.why) : await this.#takeTurn(limited);
+      return step.kind === 'wait' ? this.#wait(step.why) : await this.#restartWithLock(limited);
     } catch (reason) {
       return this.#wait(AppError.from(reason).message);
     } finally {
@@ -75,7 +75,7 @@ export class MemberRestart {
     return false;
   }
 
-  async #takeTurn(ctx: Ctx): Promise<boolean> {
+  async #restartWithLock(ctx: Ctx): Promise<boolean> {
     const { hostname, local, lock, members, pollMs = POLL_MS } = this.#deps;
     const busy = await lock.take(ctx, await hostname(ctx));
     if (busy !== null) return this.#wait(busy);
@@ -92,7 +92,7 @@ export class MemberRestart {
       await sleep(pollMs, ctx.signal);
     }
     if (!lock.held)
-      return this.#wait('etcd did not answer in time, so this host has to wait for its turn again');
+      return this.#wait('etcd did not answer in time, so this host has to wait for the lock again');
     await this.#restart(ctx);
     return true;
   }

@@ -93,7 +93,7 @@ export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<
     keys.alive(node),
     keys.failoverPause(node),
     keys.rotationProgress(node),
-    keys.arrival(node),
+    keys.pendingJoin(node),
     keys.inventory(node),
   ];
   const deletions = obsolete.map((key): Operation => ({ delete: key }));
@@ -156,7 +156,7 @@ export async function rejectIfNodeInUse(
   ]);
   const namesOf = (loss: Loss) => replicas.filter((one) => one.loss === loss).map(({ name }) => name);
   const stored = isLost ? namesOf('the data') : replicas.map(({ name }) => name);
-  const arriving = isLost ? namesOf('the move') : [];
+  const unaccepted = isLost ? namesOf('the move') : [];
   const problems: string[] = [];
   if (used.length > 0)
     problems.push(
@@ -167,9 +167,9 @@ export async function rejectIfNodeInUse(
       `it stores the data of ${String(stored.length)} volume(s): ${listNames(stored)}. ${isLost ? RESCUE : MOVE}. ` +
         'With --force, the cluster loses these volumes and their data; "docker volume rm" then frees their names',
     );
-  if (arriving.length > 0)
+  if (unaccepted.length > 0)
     problems.push(
-      `it has not accepted ${String(arriving.length)} volume(s) that are moving to it: ${listNames(arriving)}. With --force, their old hosts take them back`,
+      `it has not accepted ${String(unaccepted.length)} volume(s) that are moving to it: ${listNames(unaccepted)}. With --force, their old hosts take them back`,
     );
   if (problems.length === 0) return;
   const host = await nameOf(ctx, state, node);
@@ -188,7 +188,7 @@ interface StoredVolume {
 /** The states of the replicas during a move are described in volumes/records/moving.ts. */
 function lossOf({ replicas: [active, ...others], status }: VolumeRecord, node: string): Loss {
   if (status === 'removing') return 'nothing';
-  if (active.state !== 'arriving') return active.node === node ? 'the data' : 'nothing';
+  if (active.state !== 'cutover') return active.node === node ? 'the data' : 'nothing';
   return (others[0] ?? active).node === node ? 'the data' : 'the move';
 }
 

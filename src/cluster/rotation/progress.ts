@@ -8,7 +8,7 @@ import {
   records,
   type RotationProgressRecord,
   type RotationRecord,
-  type ArrivalRecord,
+  type PendingJoinRecord,
 } from '../state/records.js';
 import type { State, Comparison } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
@@ -21,7 +21,7 @@ export interface RotationState {
   readonly same: Comparison;
   /** The progress of each host, by node. */
   readonly hosts: ReadonlyMap<string, RotationProgressRecord>;
-  readonly arrivals: ReadonlyMap<string, ArrivalRecord>;
+  readonly pendingJoins: ReadonlyMap<string, PendingJoinRecord>;
 }
 
 /** Reads all records below `keys.authority`, at one moment. */
@@ -39,20 +39,20 @@ export async function readRotation(ctx: Ctx, state: Pick<State, 'range'>): Promi
     rotation: found ? records.rotation.decode(found.key, found.value) : null,
     same: unchanged(keys.rotation, found ?? null),
     hosts: below(keys.allRotationProgress, records.rotationProgress),
-    arrivals: below(keys.arrivals, records.arrival),
+    pendingJoins: below(keys.pendingJoins, records.pendingJoin),
   };
 }
 
-/** Reads the host records after the arrivals, which a host deletes only after its host record exists. So it misses none. */
+/** Reads the host records after the pending joins, which a host deletes only after its host record exists. So it misses none. */
 export async function participantsOf(
   ctx: Ctx,
   state: Pick<State, 'range'>,
-  { hosts, arrivals }: RotationState,
+  { hosts, pendingJoins }: RotationState,
 ): Promise<Participant[]> {
   const [nodes, peers, living] = await Promise.all(
     [keys.nodes, keys.peers, keys.allAlive].map((prefix) => state.range(ctx, prefix)),
   );
-  const names = new Map([...arrivals.values()].map(({ node, hostname }) => [node, hostname]));
+  const names = new Map([...pendingJoins.values()].map(({ node, hostname }) => [node, hostname]));
   // A host with a damaged record takes part too. Its ID then replaces the host name.
   const add = (node: string, record: { readonly hostname: string } | null) =>
     names.set(node, record?.hostname ?? names.get(node) ?? node);
@@ -66,7 +66,7 @@ export async function participantsOf(
     node,
     hostname: nameOf(node),
     alive: alive.has(node),
-    arriving: arrivals.has(node) || !hosts.has(node),
+    isJoining: pendingJoins.has(node) || !hosts.has(node),
     taken: hosts.get(node)?.taken ?? null,
   }));
 }
@@ -77,7 +77,7 @@ export interface Participant {
   readonly hostname: string;
   readonly alive: boolean;
   /** It has received the authority, but has not reported to shared state yet. */
-  readonly arriving: boolean;
+  readonly isJoining: boolean;
   readonly taken: RotationProgressRecord['taken'];
 }
 
@@ -93,13 +93,13 @@ export function nextStepOf(
 }
 
 /** Checks whether a host has taken a step or a later one. It can be ahead after shared state was restored from a state backup. */
-export function hasTaken({ arriving, taken }: Participant, { id, step }: Rotation): boolean {
-  if (arriving || taken?.rotation !== id) return false;
+export function hasTaken({ isJoining, taken }: Participant, { id, step }: Rotation): boolean {
+  if (isJoining || taken?.rotation !== id) return false;
   return rotationSteps.indexOf(taken.step) >= rotationSteps.indexOf(step);
 }
 
 /** Says why a host cannot take part now, as the rest of a sentence that begins with its name. Returns null if it can. */
 export function reasonNotReady(host: Participant): string | null {
-  if (host.arriving) return 'is still joining';
+  if (host.isJoining) return 'is still joining';
   return host.alive ? null : 'is unavailable';
 }

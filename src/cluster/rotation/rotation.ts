@@ -25,14 +25,14 @@ export interface RotationDeps {
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
   /** Reads from disk which rotation this host takes part in; null if none. */
   readonly recall: () => Promise<RotationProgress | null>;
-  /** Takes the step on this host. False while the etcd member still waits for its turn to restart. Idempotent. */
+  /** Takes the step on this host. False while the etcd member still waits for the lock to restart. Idempotent. */
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
 
 /** While there is no rotation, the pause doubles up to the second value, because a watch announces the next one. */
 const [IDLE_MS, MAX_IDLE_MS] = [5000, 60_000];
 const BUSY_MS = 500;
-const TURN_TIMEOUT_MS = 180_000;
+const ROUND_TIMEOUT_MS = 180_000;
 /** Number of tokens that fit into one transaction. */
 const MOST_TOKENS = 100;
 
@@ -41,7 +41,7 @@ export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void
   const pause = pauseUntilChange(ctx, deps.state, [keys.authority]);
   for (let idleMs = IDLE_MS; !ctx.signal.aborted;) {
     const isBusy = await retryUntilDone(ctx, 'rotate the certificate authority', () =>
-      takeNextStep(withDeadline(ctx, TURN_TIMEOUT_MS), deps),
+      takeNextStep(withDeadline(ctx, ROUND_TIMEOUT_MS), deps),
     ).catch(() => false);
     const hasChanged = await pause.sleep(isBusy ? BUSY_MS : idleMs, ctx.signal);
     idleMs = isBusy || hasChanged ? IDLE_MS : Math.min(2 * idleMs, MAX_IDLE_MS);
@@ -80,19 +80,19 @@ export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolea
 async function report(
   ctx: Ctx,
   { node, state }: RotationDeps,
-  { hosts, arrivals }: RotationState,
+  { hosts, pendingJoins }: RotationState,
   taken: RotationProgressRecord['taken'],
 ): Promise<boolean> {
   const before = hosts.get(node);
   const now = taken ?? before?.taken ?? null;
-  if (before && isDeepStrictEqual(before.taken, now) && !arrivals.has(node)) return false;
-  // Without these records the host has not joined completely yet, and a rotation waits for it because of its arrival record.
+  if (before && isDeepStrictEqual(before.taken, now) && !pendingJoins.has(node)) return false;
+  // Without these records the host has not joined completely yet, and a rotation waits for it because of its pending join.
   const known = [await state.get(ctx, keys.peer(node)), await state.get(ctx, keys.node(node))];
   if (known.every((entry) => entry === null)) return false;
   const value = records.rotationProgress.encode({ schema: 1, node, taken: now });
   const { ok } = await state.transact(ctx, {
     if: [],
-    then: [{ put: keys.rotationProgress(node), value }, { delete: keys.arrival(node) }],
+    then: [{ put: keys.rotationProgress(node), value }, { delete: keys.pendingJoin(node) }],
   });
   return ok;
 }

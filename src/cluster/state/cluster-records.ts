@@ -106,5 +106,5 @@ export const clusterRecords = {
     /** The last step that this host has completed, and the ID of its rotation; null: none. */
     taken: z.object({ rotation: z.string(), step: rotationStep }).nullable(),
   }),
-  arrival: codec('arrival', { node: z.string(), hostname: z.string() }),
+  pendingJoin: codec('pending join', { node: z.string(), hostname: z.string() }),
 } as const;

@@ -34,7 +34,7 @@ export const failoverRecord = codec('failover', {
   /** The hosts that run another project with this name, which therefore cannot fail over. */
   namesakes: texts,
   /** Set from the decision until the containers run on `node`. In that time, only the takeover writes the record. */
-  arrival: z
+  takeover: z
     .looseObject({
       from: z.string(),
       state: z.enum(['starting', 'failed']),

@@ -30,8 +30,8 @@ export const keys = {
   rotationProgress: (node: string) => `${root}/authority/hosts/${node}`,
   allRotationProgress: `${root}/authority/hosts/`,
   /** A joining host has received the current authority, but has not written its `rotationProgress` yet. */
-  arrival: (node: string) => `${root}/authority/arrivals/${node}`,
-  arrivals: `${root}/authority/arrivals/`,
+  pendingJoin: (node: string) => `${root}/authority/pending-joins/${node}`,
+  pendingJoins: `${root}/authority/pending-joins/`,
   joinToken: (id: string) => `${root}/tokens/${id}`,
   joinTokens: `${root}/tokens/`,
   /** Labels and drain state that users have set for a host. Users can change both while the host is unavailable. */

@@ -132,7 +132,9 @@ export class EtcdMembers {
    * @throws when it does not answer
    */
   async status(ctx: Ctx, clientUrl: string): Promise<MemberStatus> {
-    const status = await this.#only(clientUrl).once(ctx, (etcd, options) => etcd.maintenance.status(options));
+    const status = await this.#clientOfMember(clientUrl).once(ctx, (etcd, options) =>
+      etcd.maintenance.status(options),
+    );
     return {
       id: status.header.member_id,
       clusterId: status.header.cluster_id,
@@ -170,7 +172,7 @@ export class EtcdMembers {
 
   /** Deletes all old revisions of the keys. Resolves when they are gone from the database of this member. */
   compact(ctx: Ctx, clientUrl: string): Promise<void> {
-    return this.#only(clientUrl, SLOW_TIMEOUT_MS).once(ctx, async (etcd, options) => {
+    return this.#clientOfMember(clientUrl, SLOW_TIMEOUT_MS).once(ctx, async (etcd, options) => {
       const { header } = await etcd.kv.range({ key: Buffer.from('/') }, options);
       const request = { revision: header.revision, physical: true };
       await etcd.kv.compact(request, options).catch((reason: unknown) => {
@@ -181,7 +183,7 @@ export class EtcdMembers {
 
   /** Blocks the member until it finishes, so defragment only one member at a time. */
   async defragment(ctx: Ctx, clientUrl: string): Promise<void> {
-    await this.#only(clientUrl, SLOW_TIMEOUT_MS).once(ctx, (etcd, options) =>
+    await this.#clientOfMember(clientUrl, SLOW_TIMEOUT_MS).once(ctx, (etcd, options) =>
       etcd.maintenance.defragment(options),
     );
   }
@@ -198,7 +200,7 @@ export class EtcdMembers {
 
   /** Makes the member `to` the leader. `clientUrl` is that of the present leader. */
   async moveLeader(ctx: Ctx, clientUrl: string, to: string): Promise<void> {
-    await this.#only(clientUrl).once(ctx, (etcd, options) =>
+    await this.#clientOfMember(clientUrl).once(ctx, (etcd, options) =>
       etcd.maintenance.moveLeader({ targetID: to }, options),
     );
   }
@@ -215,7 +217,7 @@ export class EtcdMembers {
   }
 
   /** A client for one member alone. It also calls a member that follows no leader. */
-  #only(url: string, timeoutMs = STATUS_TIMEOUT_MS): EtcdClient {
+  #clientOfMember(url: string, timeoutMs = STATUS_TIMEOUT_MS): EtcdClient {
     const key = `${String(timeoutMs)} ${url}`;
     const found = this.#clients.get(key);
     if (found) return found;

@@ -91,7 +91,7 @@ const replica = z.looseObject({
    * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, a move may not have
    * put it in its place yet, or its host has begun to delete it.
    */
-  state: z.enum(['creating', 'restoring', 'arriving', 'ready', 'deleting']),
+  state: z.enum(['creating', 'restoring', 'cutover', 'ready', 'deleting']),
   /** Each deliberate change of the data's size or place adds one. */
   generation: z.int().positive(),
 });
@@ -492,7 +492,7 @@ export type RotationRecord = Decoded<'rotation'>;
 export type RotationProgressRecord = Decoded<'rotationProgress'>;
 
 /** A joining host that has received the certificate authority. */
-export type ArrivalRecord = Decoded<'arrival'>;
+export type PendingJoinRecord = Decoded<'pendingJoin'>;
 
 /** A volume, with its options and its replicas. */
 export type VolumeRecord = Decoded<'volume'>;

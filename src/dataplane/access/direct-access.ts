@@ -144,7 +144,7 @@ class KnownDevices {
     const known = (await this.#devices()).get(volumeId);
     if (known === undefined) return null;
     const now = inspect(known.device);
-    const exists = await this.#isStill(known, now, volumeId);
+    const exists = await this.#isSameDevice(known, now, volumeId);
     if (exists) known.pool ??= await this.#findPool(volumeId, known.file);
     known.isCutOff = now.isCutOff;
     known.wasFound = exists && known.pool !== undefined;
@@ -202,7 +202,7 @@ class KnownDevices {
   }
 
   /** The device has to name the volume. The sequence number alone counts only if the device tells nothing, as on a dead disk. */
-  async #isStill({ device, sequence }: KnownDevice, now: Inspected, volumeId: string): Promise<boolean> {
+  async #isSameDevice({ device, sequence }: KnownDevice, now: Inspected, volumeId: string): Promise<boolean> {
     if (now.backing === '' || now.sequence !== sequence) return false;
     if (sequence !== '' && volumeOf(now.backing) === volumeId) return true;
     const found = await this.#identify(device, now.backing);

@@ -80,9 +80,9 @@ const CLOSE_MS = 5000;
 /** Creates the freezer. `life` is the context of the process. */
 export function createFreezer(life: Ctx, { mounter, paths }: FreezerOptions): Freezer {
   const directory = paths.view(path.join(paths.run, 'freezes'));
-  const turns = new KeyedMutex();
+  const locks = new KeyedMutex();
   const settle = (marker: string) =>
-    turns.run(marker, life.signal, () => thawLeftover(life, mounter, marker));
+    locks.run(marker, life.signal, () => thawLeftover(life, mounter, marker));
   const settleOrLog = (marker: string) =>
     settle(marker).catch((err: unknown) => {
       if (!life.signal.aborted)

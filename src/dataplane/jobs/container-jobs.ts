@@ -38,7 +38,7 @@ export interface JobOptions {
 /** The jobs of this host. */
 export class ContainerJobs implements Jobs {
   readonly #options: JobOptions;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** The names of the containers whose jobs run. */
   readonly #running = new Set<string>();
 
@@ -50,7 +50,7 @@ export class ContainerJobs implements Jobs {
     const name = `${JOB_PREFIX}${job.name}`;
     try {
       await unlessAborted(this.removeLeftovers(ctx), ctx.signal);
-      return await this.#turns.run(name, ctx.signal, () => this.#runInTurn(ctx, name, job));
+      return await this.#locks.run(name, ctx.signal, () => this.#runLocked(ctx, name, job));
     } catch (reason) {
       if (!ctx.signal.aborted) throw AppError.from(reason);
       throw new AppError('canceled', `the job ${name} was canceled`, { cause: reason });
@@ -62,14 +62,14 @@ export class ContainerJobs implements Jobs {
     const { paths } = this.#options;
     try {
       const names = (await unlessMissing(readdir(paths.view(paths.jobs)))) ?? [];
-      const remove = (name: string) => this.#turns.run(name, ctx.signal, () => this.#remove(ctx, name));
+      const remove = (name: string) => this.#locks.run(name, ctx.signal, () => this.#remove(ctx, name));
       await Promise.all(names.filter((name) => !this.#running.has(name)).map(remove));
     } catch (err) {
       ctx.log.warn({ err }, 'cannot remove the container of an earlier job: the next job tries again');
     }
   }
 
-  async #runInTurn(ctx: Ctx, name: string, job: Job): Promise<JobEnd> {
+  async #runLocked(ctx: Ctx, name: string, job: Job): Promise<JobEnd> {
     await this.#remove(ctx, name);
     const sockets = new JobSockets();
     this.#running.add(name);

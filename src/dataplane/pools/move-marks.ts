@@ -25,13 +25,13 @@ export interface MoveMarks {
   /** Deletes a marked replica with its snapshots. Never deletes one without a mark. */
   delete(replica: ReplicaKey): Promise<void>;
   /** Notes that a move has made this replica the volume. Call it before the replica gets its first writer. */
-  noteArrival(replica: ReplicaKey, arrival: Arrival): Promise<void>;
+  noteCutover(replica: ReplicaKey, cutover: Cutover): Promise<void>;
   /** Returns the note of a replica; null if it has none, has a mark, or does not exist. */
-  readArrival(replica: ReplicaKey): Promise<Arrival | null>;
+  readCutover(replica: ReplicaKey): Promise<Cutover | null>;
 }
 
 /** Which move has brought a replica. */
-export interface Arrival {
+export interface Cutover {
   /** The node that has received it. A copy of its disk on another host proves nothing. */
   readonly node: string;
   /** The generation with which it has arrived. */
@@ -39,7 +39,7 @@ export interface Arrival {
 }
 
 /** The replica that replaces a marked one. */
-export interface Successor extends Arrival {
+export interface Successor extends Cutover {
   readonly pool: string;
 }
 

@@ -114,8 +114,8 @@ function combineMoveMarks(of: (pool: string) => MoveMarks): Omit<MoveMarks, 'lis
     find: (replica) => of(replica.pool).find(replica),
     unmark: (replica) => of(replica.pool).unmark(replica),
     delete: (replica) => of(replica.pool).delete(replica),
-    noteArrival: (replica, arrival) => of(replica.pool).noteArrival(replica, arrival),
-    readArrival: (replica) => of(replica.pool).readArrival(replica),
+    noteCutover: (replica, cutover) => of(replica.pool).noteCutover(replica, cutover),
+    readCutover: (replica) => of(replica.pool).readCutover(replica),
   };
 }
 

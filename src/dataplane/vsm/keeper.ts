@@ -27,7 +27,7 @@ const RETRY_MS = 60_000;
 /** Starts and repairs the keeper of this host. */
 export class Keeper {
   readonly #options: KeeperOptions;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** By the monotonic clock. */
   #failedAt = -Infinity;
 
@@ -37,7 +37,7 @@ export class Keeper {
 
   /** Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's time is over. */
   start(ctx: Ctx): Promise<void> {
-    return this.#turns.run(KEEPER_NAME, ctx.signal, async () => {
+    return this.#locks.run(KEEPER_NAME, ctx.signal, async () => {
       if (performance.now() - this.#failedAt < RETRY_MS) return;
       await this.#ensure(ctx).catch((err: unknown) => {
         if (ctx.signal.aborted) throw err;
@@ -48,7 +48,7 @@ export class Keeper {
 
   /** Repairs the keeper, unless this host has never stored a volume. */
   maintain(ctx: Ctx): Promise<void> {
-    return this.#turns.run(KEEPER_NAME, ctx.signal, async () => {
+    return this.#locks.run(KEEPER_NAME, ctx.signal, async () => {
       const names = await this.#options.roles.list();
       if (names.some((name) => name === KEEPER_NAME || parseRoleName(name)?.role === 'target'))
         await this.#ensure(ctx);
@@ -60,7 +60,7 @@ export class Keeper {
       await this.#run(ctx);
       this.#failedAt = -Infinity;
     } catch (reason) {
-      // A caller that has waited long for its turn says nothing about the keeper.
+      // A caller that has waited long for the lock says nothing about the keeper.
       if (!ctx.signal.aborted) this.#failedAt = performance.now();
       throw reason;
     }

@@ -36,7 +36,7 @@ export class Sandbox {
   readonly #closing = new AbortController();
   #worker: Worker | null = null;
   /** Calls run one after the other, so that the time limit of a policy does not include the calls of others. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(limits: Partial<typeof LIMITS> = {}) {
     this.#limits = { ...LIMITS, ...limits };
@@ -72,14 +72,14 @@ export class Sandbox {
   }
 
   async #ask(request: SandboxRequest): Promise<string> {
-    const turn = this.#turn.then(async () => {
+    const call = this.#queue.then(async () => {
       const answer = await this.#answerOf(request);
       // Other policies may have used up the memory of the thread, so the call is repeated in a new one. That includes a call with a
       // result: the policy may have caught the error of an allocation.
       return answer.isFull === true ? this.#answerOf(request) : answer;
     });
-    this.#turn = turn.catch(() => undefined);
-    const answer = await turn;
+    this.#queue = call.catch(() => undefined);
+    const answer = await call;
     if ('ok' in answer) return answer.ok;
     throw new AppError(answer.code, answer.error);
   }

@@ -209,7 +209,7 @@ export async function serveHttp(
   log: Log,
 ): Promise<Server> {
   const server = createServer(answerOnce(router(current)));
-  new WaitingRoom(server, { turnsPerSecond: REQUESTS_PER_SECOND });
+  new WaitingRoom(server, { admissionsPerSecond: REQUESTS_PER_SECOND });
   // Later errors concern single connections, for example if there are no more file descriptors.
   server.on('error', () => undefined);
   await listenBounded(server, { host, port });

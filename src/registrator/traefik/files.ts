@@ -154,7 +154,7 @@ class TraefikFile {
     this.#options = options;
     this.#limits = { ...LIMITS, ...options.limits };
     this.#watch = options.state.watch(keys.routesOf(instance), (event) => {
-      this.#hear(event);
+      this.#onEvent(event);
     });
     this.#check = setInterval(() => {
       if (this.#returnUntilMs > 0 || this.#stamp() !== this.#written.stamp) this.#updateSoon();
@@ -174,7 +174,7 @@ class TraefikFile {
     this.#published = null;
   }
 
-  #hear(event: WatchEvent): void {
+  #onEvent(event: WatchEvent): void {
     if (event.type === 'snapshot' || !this.#published) this.#published = new Map();
     for (const { name, entry } of changesOf(event)) {
       const key = name.slice(keys.routesOf(this.#instance).length);

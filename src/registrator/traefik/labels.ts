@@ -111,7 +111,7 @@ class Reader {
   /** Reads the value of an option. Undefined if the option is off, or has nothing that counts. */
   #read(part: Part, type: OptionType): unknown {
     const missing = missingRelease(this.#version, type.since);
-    if (missing !== null) this.#leaveOut(part, type, missing);
+    if (missing !== null) this.#skipUnsupported(part, type, missing);
     else if (type.kind === 'ignored') this.ignored.push(part.label);
     else if (type.kind === 'any') return pluginOptions(part);
     else if ('fields' in type)
@@ -126,7 +126,7 @@ class Reader {
   }
 
   /** An option that Traefik does not know would make it reject the file, with the routes of all containers. */
-  #leaveOut(part: Part, { isDispensable = false }: OptionType, missing: Version): void {
+  #skipUnsupported(part: Part, { isDispensable = false }: OptionType, missing: Version): void {
     const cause = `it needs Traefik ${missing}, but the policy's option "version" is ${this.#version}`;
     if (!mayBeAtLeast(this.#version, missing)) throw wrong(part, cause);
     const why = `${cause}: set it to the full version that "traefik version" prints`;

@@ -15,8 +15,8 @@ import type { FailoverDeps } from './deps.js';
 import type { StandbyBundle } from './bundles.js';
 import { titleOf } from './records.js';
 
-/** Projects that arrive together can share files and directories. The second one must not replace what the first one has mounted. */
-const fileTurns = new KeyedMutex();
+/** Projects that fail over together can share files and directories. The second one must not replace what the first one has mounted. */
+const fileLocks = new KeyedMutex();
 
 /**
  * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
@@ -32,7 +32,7 @@ export async function unpackReceived(
   const received = await deps.bundles.get({ name, version: version ?? '' });
   const bundle = await sparingNewerTags(ctx, engine, received.bundle);
   await requireVolumes(ctx, deps, bundle);
-  await fileTurns.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
+  await fileLocks.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
   await introduceVolumes(ctx, deps, deps.node, bundle);
   await reserveFixedSubnets(ctx, deps, name);
   await createNetworks(ctx, deps, bundle.networks);
@@ -46,10 +46,10 @@ export async function unpackReceived(
  */
 async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): Promise<void> {
   const { failovers, node, bundles } = deps;
-  const from = failovers.get(own)?.arrival?.from;
-  const arrives = (record: FailoverRecord) =>
-    record.arrival ? record.node === node : record.node === from && record.standby === node;
-  for (const { name, running, version } of failovers.all().filter(arrives)) {
+  const from = failovers.get(own)?.takeover?.from;
+  const failsOverHere = (record: FailoverRecord) =>
+    record.takeover ? record.node === node : record.node === from && record.standby === node;
+  for (const { name, running, version } of failovers.all().filter(failsOverHere)) {
     if (name === own || version === null || running.length === 0) continue;
     const received = await bundles.find({ name, version });
     // That project reports its own failures.

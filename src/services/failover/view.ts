@@ -64,8 +64,8 @@ function stateOf(
   { liveness, records }: Deps,
   record: FailoverRecord,
 ): Pick<FailoverView, 'state' | 'problems'> {
-  const { arrival, node, problems, running, standby, version } = record;
-  if (arrival) return { state: arrival.state, problems: [arrival.problem ?? []].flat() };
+  const { takeover, node, problems, running, standby, version } = record;
+  if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
   if (running.length === 0) return { state: 'stopped', problems: [] };
   if (problems.length > 0) return { state: 'unprotected', problems };
   const isReady = standby !== null && version !== null;

@@ -133,7 +133,7 @@ class Import {
     await this.#users.stop(ctx);
     for (const source of this.#sources) {
       if (hasWriters) await this.#copy(ctx, source, source.directory, 'times');
-      await this.#makeEqual(ctx, source, source.directory);
+      await this.#compareAndRecopy(ctx, source, source.directory);
     }
   }
 
@@ -256,7 +256,7 @@ class Import {
   }
 
   /** A file can differ although its size and time are right: after a power failure, or if a program has written through a mapping. */
-  async #makeEqual(ctx: Ctx, source: Source, from: string): Promise<void> {
+  async #compareAndRecopy(ctx: Ctx, source: Source, from: string): Promise<void> {
     if ((await this.#findDifference(ctx, source, from, 'contents')) === null) return;
     await this.#copy(ctx, source, from, 'contents');
     const file = await this.#findDifference(ctx, source, from, 'contents');
@@ -269,7 +269,7 @@ class Import {
   async #catchUp(ctx: Ctx, source: Source): Promise<void> {
     const from = keptDirectoryOf(source);
     if ((await this.#findDifference(ctx, source, from, 'times')) !== null)
-      await this.#makeEqual(ctx, source, from);
+      await this.#compareAndRecopy(ctx, source, from);
   }
 
   async #replaceLocal(ctx: Ctx, source: Source): Promise<void> {

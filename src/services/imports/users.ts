@@ -55,7 +55,7 @@ export async function findUsers(ctx: Ctx, deps: Deps, plan: ImportPlan): Promise
   const { users, others } = await inspectAll(ctx, deps, plan);
   await rejectWriters(ctx, deps, others, plan);
   const saved = saveAll(users);
-  if (!plan.recreate) await rejectStrangers(ctx, deps, users, plan);
+  if (!plan.recreate) await rejectForeignContainers(ctx, deps, users, plan);
   return saved;
 }
 
@@ -139,21 +139,21 @@ function reaches(mounted: string, { directory, keptAs }: Source): boolean {
   return keptAs === undefined && !['', '/'].includes(mounted) && isInside(directory, mounted);
 }
 
-async function rejectStrangers(
+async function rejectForeignContainers(
   ctx: Ctx,
   { engine }: Deps,
   users: readonly JsonObject[],
   plan: ImportPlan,
 ): Promise<void> {
-  const strangers: string[] = [];
+  const foreign: string[] = [];
   for (const user of users) {
     const project = await composeProjectOf(user, (id) => engine.inspect(ctx, 'images', id));
-    if (project !== plan.project) strangers.push(nameOf(user));
+    if (project !== plan.project) foreign.push(nameOf(user));
   }
-  if (strangers.length === 0) return;
+  if (foreign.length === 0) return;
   throw new AppError(
     'in_use',
-    `Docker cannot replace volume ${few(localNames(plan))} while a container has it, even a stopped one: ${few(strangers, 10)}. ` +
+    `Docker cannot replace volume ${few(localNames(plan))} while a container has it, even a stopped one: ${few(foreign, 10)}. ` +
       'Use --recreate: the containers then lose their logs, and the files outside of their volumes. For Compose, use "docker openebs project import"',
   );
 }
@@ -180,7 +180,7 @@ export class ImportUsers {
     await this.#stop(ctx, await findUsers(ctx, this.#deps, this.#plan), ({ wasRunning }) => wasRunning);
   }
 
-  /** Stops and removes the containers, also strangers that have come since `stop`: the import must go on. Their anonymous volumes stay. */
+  /** Stops and removes the containers, also others that have come since `stop`: the import must go on. Their anonymous volumes stay. */
   async remove(ctx: Ctx): Promise<void> {
     const { users } = await inspectAll(ctx, this.#deps, this.#plan);
     await this.#stop(ctx, saveAll(users), () => true);
@@ -195,7 +195,7 @@ export class ImportUsers {
    * @throws `conflict` if that fails for one, after it has tried all
    */
   async createAndStart(ctx: Ctx): Promise<void> {
-    const problems = await this.#bringBack(ctx, await this.#read());
+    const problems = await this.#recreateAndStart(ctx, await this.#read());
     if (problems !== '') throw new AppError('conflict', `the data is imported. But ${problems}`);
   }
 
@@ -209,7 +209,7 @@ export class ImportUsers {
     const containers: SavedContainer[] = [];
     for (const one of saved.containers)
       if (one.wasRunning || (await this.#exists(ctx, one))) containers.push(one);
-    const problems = await this.#bringBack(ctx, { ...saved, containers });
+    const problems = await this.#recreateAndStart(ctx, { ...saved, containers });
     if (problems !== '') throw new AppError('conflict', problems);
   }
 
@@ -242,7 +242,7 @@ export class ImportUsers {
   }
 
   /** Creates what is missing, and starts the containers that ran. Returns what has failed, or an empty text. */
-  async #bringBack(ctx: Ctx, { containers, networks }: Saved): Promise<string> {
+  async #recreateAndStart(ctx: Ctx, { containers, networks }: Saved): Promise<string> {
     const newIds = new Map<string, string>();
     const problems: string[] = [];
     const note = (reason: unknown) => problems.push(finalErrorOf(ctx, reason).message);

@@ -13,7 +13,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import { isAt, type Place, withArrivingReplica, withSwitchedReplicas } from '../../volumes/records/moving.js';
+import { isAt, type Place, withCutoverReplica, withSwitchedReplicas } from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, replicaOf } from '../../volumes/records/volume.js';
 import { planTargetRecord } from '../../volumes/requests/creation.js';
@@ -184,7 +184,7 @@ export class Departures {
 
   async #record(ctx: Ctx, departure: Departure, volume: VolumeRecord, generation: number): Promise<void> {
     const { operation, from, to } = departure;
-    const target = await planTargetRecord(this.#deps, withArrivingReplica(volume, to, generation));
+    const target = await planTargetRecord(this.#deps, withCutoverReplica(volume, to, generation));
     await this.#deps.records.relocate(ctx, volume, target, (now) => {
       if (isAt(activeReplica(now), to)) return null;
       if (now.reservation?.operation !== operation || !isAt(activeReplica(now), from))

@@ -10,7 +10,7 @@ import type { VolumeDeps } from '../../volumes/deps.js';
 /** The volumes of this host, and what moves need beyond them. */
 export interface MoveDeps extends VolumeDeps, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
   readonly link: Link;
-  readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'convergeInTurn'>;
+  readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
   readonly events: Pick<OwnEvents, 'note'>;

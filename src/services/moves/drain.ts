@@ -67,7 +67,7 @@ const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
 type Drain = RunningOperation<Parameters>;
 
-/** The ID of the volume whose turn it is. It is saved before its move begins, so a cancellation never misses that move. */
+/** The ID of the current volume. It is saved before its move begins, so a cancellation never misses that move. */
 const checkpointShape = z.object({ volumeId: z.string().optional() });
 
 /** Returns what begins and runs drains. */

@@ -16,7 +16,7 @@ import type { OperationKind, RunningOperation } from '../../operations/operation
 import type { VolumeUsers } from '../../operations/volume-users.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import {
-  isArriving,
+  isInCutover,
   isAt,
   type Place,
   withDestination,
@@ -74,7 +74,7 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
     name: MOVE,
     isForAnyHost: true,
     parameters: moveShape,
-    waitsItsTurn: true,
+    queuesWhenBusy: true,
     steps: [
       { name: 'copying the data', run: (ctx, move) => copy(ctx, deps, move) },
       { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, move) },
@@ -91,7 +91,7 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
         name: 'finishing',
         runsOn: ({ parameters }) => parameters.to.node,
         async run(ctx, move) {
-          await awaitArrival(ctx, deps, move, failures);
+          await awaitCutover(ctx, deps, move, failures);
           await finish(ctx, deps, move);
         },
       },
@@ -167,15 +167,15 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
 }
 
 /**
- * Lets the storing plan accept the data (volumes/storing/arrivals.ts). No container can use the volume before that, so this gives up
+ * Lets the storing plan accept the data (volumes/storing/cutover.ts). No container can use the volume before that, so this gives up
  * if the data is missing, or if it keeps failing while the old host could take the volume back.
  */
-async function awaitArrival(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: Failures): Promise<void> {
+async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: Failures): Promise<void> {
   const { failoverAfterMs, liveness, records, summaries, work } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
   await records.fetch(ctx, name);
-  const failure = await work.convergeInTurn(ctx, name).then(
+  const failure = await work.lockAndConverge(ctx, name).then(
     () => null,
     (reason: unknown) => AppError.from(reason),
   );
@@ -184,7 +184,7 @@ async function awaitArrival(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: 
   failures.delete(move.id);
   if (volume === null || !isAt(activeReplica(volume), to))
     throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
-  if (!isArriving(volume)) return summaries.refresh(ctx, volume);
+  if (!isInCutover(volume)) return summaries.refresh(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
   const isOverdue = performance.now() - since >= failoverAfterMs && !isUnavailable(liveness, from.node);
   if (isOverdue || hasCode(failure, 'not_found')) {
@@ -207,7 +207,7 @@ async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
     if (isHeldExclusively(records.volume(key.name) ?? volume)) throw reason;
   });
   // Without the hold, the old host takes the volume back. The containers need it.
-  if (isArriving(volume)) await settleOn(ctx, deps, move.parameters.from, move);
+  if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
   const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
   await settleOn(ctx, deps, move.parameters.to, move);

@@ -8,9 +8,9 @@ import { AppError } from '../../errors.js';
 import { isAborted, sleep } from '../../lib/sleep.js';
 import type { LinkCalls, RequestRoute } from '../../cluster/link/link.js';
 import { checkScheduleOfMove } from '../snapshots/schedule-limits.js';
-import { isAt, withArrivingReplica } from '../../volumes/records/moving.js';
+import { isAt, withCutoverReplica } from '../../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../../volumes/records/volume.js';
-import { ownPlace } from '../../volumes/storing/arrivals.js';
+import { ownPlace } from '../../volumes/storing/cutover.js';
 import { pullReplica } from '../../volumes/storing/replica-transfers.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import type { MoveDeps } from './deps.js';
@@ -102,7 +102,7 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
   const isAwaited = volume?.replicas.some((one) => one.state === 'creating' && isAt(one, { node, pool }));
   if (volume?.reservation?.operation !== operation || isAwaited !== true)
     throw new AppError('conflict', `the move no longer has volume ${name}: repeat the command`);
-  rejectIfTooManyVolumes(deps, withArrivingReplica(volume, ownPlace(deps, pool), 1), 'moved');
+  rejectIfTooManyVolumes(deps, withCutoverReplica(volume, ownPlace(deps, pool), 1), 'moved');
   if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
   if ((await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
     throw new AppError(

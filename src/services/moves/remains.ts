@@ -19,7 +19,7 @@ import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
 import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
-import { isArriving, isAt, withArrivingReplica, withoutReplicas } from '../../volumes/records/moving.js';
+import { isInCutover, isAt, withCutoverReplica, withoutReplicas } from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import {
   activeReplica,
@@ -30,7 +30,7 @@ import {
   replicaOf,
   replicaOn,
 } from '../../volumes/records/volume.js';
-import { ownPlace, ownTarget, reclaimVolume } from '../../volumes/storing/arrivals.js';
+import { ownPlace, ownTarget, reclaimVolume } from '../../volumes/storing/cutover.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
 import { MOVE } from './moves.js';
@@ -112,7 +112,7 @@ export class MoveRemains {
       );
       const unsettled = [...(left.get(volume.id) ?? []), ...inactive, ...this.#formerReplicas(volume)]
         .map(({ pool }) => pool)
-        .filter((pool) => !isSharedPool(pool) || this.#isInCharge(volume));
+        .filter((pool) => !isSharedPool(pool) || this.#isResponsible(volume));
       if (unsettled.length > 0) await this.settle(ctx, volume, unsettled.find(isSharedPool));
     };
     const results = await Promise.allSettled([
@@ -163,7 +163,7 @@ export class MoveRemains {
   }
 
   /** A host that was removed during its move leaves the volume to all others. */
-  #isInCharge(volume: VolumeRecord): boolean {
+  #isResponsible(volume: VolumeRecord): boolean {
     const { node, records } = this.#deps;
     const controller = controllerOf(volume) ?? node;
     return controller === node || !records.isOfCluster(controller);
@@ -177,7 +177,7 @@ export class MoveRemains {
 
   #isAwaited({ replicas, reservation }: VolumeRecord, { pool }: ReplicaKey): boolean {
     const state = replicas.find((one) => isAt(one, { node: this.#deps.node, pool }))?.state;
-    return state === 'arriving' || (state === 'creating' && reservation?.kind === MOVE);
+    return state === 'cutover' || (state === 'creating' && reservation?.kind === MOVE);
   }
 
   #discard({ signal }: Ctx, received: ReplicaKey): Promise<void> {
@@ -187,9 +187,9 @@ export class MoveRemains {
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
     const { node } = this.#deps;
     if (this.#isStranded(volume, moved)) return this.#takeBack(ctx, volume, moved);
-    if (isArriving(volume)) return false;
+    if (isInCutover(volume)) return false;
     if (isAt(activeReplica(volume), { node, pool: moved.pool }))
-      return volume.reservation?.kind !== MOVE && this.#unmarkUnlessArrived(ctx, volume, moved);
+      return volume.reservation?.kind !== MOVE && this.#unmarkUnlessCutOver(ctx, volume, moved);
     await this.#deleteIfReplaced(ctx, volume, moved);
     return false;
   }
@@ -199,7 +199,7 @@ export class MoveRemains {
     const isRemoved = !this.#deps.records.isOfCluster(successor.node);
     const active = activeReplica(volume);
     // Out of a shared pool, the new host also makes the mark. It may have been lost before the switch.
-    if (!isArriving(volume)) return isRemoved && isShared(volume) && active.pool === pool;
+    if (!isInCutover(volume)) return isRemoved && isShared(volume) && active.pool === pool;
     return isAt(active, successor) && (!isHeldExclusively(volume) || isRemoved);
   }
 
@@ -227,7 +227,7 @@ export class MoveRemains {
    * The records know nothing of the move, so they are older than its switch, or it had none. Any host that has accepted the volume
    * corrects them when it is asked. It may not be the successor, because the volume can have moved on.
    */
-  async #unmarkUnlessArrived(
+  async #unmarkUnlessCutOver(
     ctx: Ctx,
     volume: VolumeRecord,
     { successor, pool }: MovedReplica,
@@ -237,8 +237,8 @@ export class MoveRemains {
     if (successor.node === node) await store.requireDisk(successor.pool);
     // A list leaves out a shared pool that is slow, so only this question proves that the volume has not arrived there.
     if (isSharedPool(successor.pool)) {
-      const arrival = await store.moveMarks.readArrival({ pool: successor.pool, volumeId: id });
-      if (arrival !== null && arrival.generation >= successor.generation) return false;
+      const cutover = await store.moveMarks.readCutover({ pool: successor.pool, volumeId: id });
+      if (cutover !== null && cutover.generation >= successor.generation) return false;
     }
     const others = [...new Set([successor.node, ...records.nodes()])].filter((other) => other !== node);
     const ask = (other: string) =>
@@ -264,7 +264,7 @@ export class MoveRemains {
       if (!this.#isStranded(now, moved)) return null;
       const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
       return {
-        ...withArrivingReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),
+        ...withCutoverReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),
         reservation,
       };
     });
@@ -280,7 +280,7 @@ export class MoveRemains {
     const { node, records, store } = this.#deps;
     for (const { pool } of this.#formerReplicas(volume, scope)) {
       await store.requireDisk(pool);
-      if (isArriving(volume) || (await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
+      if (isInCutover(volume) || (await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
         continue;
       await records.change(ctx, volume, (now) =>
         withoutReplicas(now, (one) => one.state === 'deleting' && isAt(one, { node, pool })),

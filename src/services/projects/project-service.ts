@@ -45,7 +45,7 @@ import type {
   ProjectUpdateRequest,
 } from './project-requests.js';
 import { problemsOf } from './problems.js';
-import { ProjectTurns } from './project-turns.js';
+import { ProjectLocks } from './project-locks.js';
 import { removeSnapshot } from './removal.js';
 import type { Rollback } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
@@ -71,14 +71,14 @@ const CHECK_MS = 4000;
 /** Implements `ProjectRequests`. */
 export class ProjectService implements ProjectRequests {
   readonly #deps: ProjectDeps;
-  readonly #turns: ProjectTurns;
+  readonly #locks: ProjectLocks;
   readonly #snapshotKind: OperationKind<SnapshotParameters>;
   readonly #rollbackKind: OperationKind<RollbackParameters>;
 
   constructor(deps: ProjectDeps) {
     this.#deps = deps;
-    this.#turns = new ProjectTurns(deps);
-    this.#snapshotKind = projectSnapshotKind(deps, (id) => this.#turns.isAwaited(id));
+    this.#locks = new ProjectLocks(deps);
+    this.#snapshotKind = projectSnapshotKind(deps, (id) => this.#locks.isAwaited(id));
     this.#rollbackKind = projectRollbackKind(deps);
   }
 
@@ -92,9 +92,9 @@ export class ProjectService implements ProjectRequests {
     return this.#deps;
   }
 
-  /** Other changes of projects must take their turns here too. */
-  get turns(): ProjectTurns {
-    return this.#turns;
+  /** Other changes of projects must take these locks too. */
+  get locks(): ProjectLocks {
+    return this.#locks;
   }
 
   async list(ctx: Ctx): Promise<ListedProject[]> {
@@ -141,7 +141,7 @@ export class ProjectService implements ProjectRequests {
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
     const deps = this.#deps;
     const { project, name, configuration, maxHoldMs } = request;
-    return this.#turns.run(ctx, project, async () => {
+    return this.#locks.run(ctx, project, async () => {
       if (name !== undefined) parseSnapshotName(name);
       const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
       if (objects.containers.length + objects.volumes.length === 0) throw missingProjectError(project);
@@ -161,7 +161,7 @@ export class ProjectService implements ProjectRequests {
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
     const deps = this.#deps;
     const { project, configuration, recreatesAll, starts, keep, maxHoldMs } = request;
-    return this.#turns.run(ctx, project, async (): Promise<PreparedUpdate> => {
+    return this.#locks.run(ctx, project, async (): Promise<PreparedUpdate> => {
       await settleBeforeUpdate(ctx, deps, project, configuration);
       const earlier = await deps.files.deployments(project);
       const next = await withImages(ctx, deps, configuration);
@@ -201,7 +201,7 @@ export class ProjectService implements ProjectRequests {
     const deps = this.#deps;
     const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
     if (running) return running;
-    return this.#turns.run(ctx, project, async () => {
+    return this.#locks.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
       // A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since.
       const interruption = await findInterruption(ctx, deps, project);
@@ -234,8 +234,8 @@ export class ProjectService implements ProjectRequests {
   async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
     const deps = this.#deps;
     const before = await deps.files.find(parseProjectName(project), parseSnapshotName(snapshot));
-    await this.#turns.run(ctx, project, async () => {
-      // The turn has finished a removal that was interrupted.
+    await this.#locks.run(ctx, project, async () => {
+      // Taking the lock has finished a removal that was interrupted.
       if (before?.state === 'removing') return;
       const { damaged } = await deps.files.list(project);
       if (!damaged.includes(snapshot))
@@ -254,7 +254,7 @@ export class ProjectService implements ProjectRequests {
   }
 
   async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
-    const newest = await this.#turns.newest(ctx, project);
+    const newest = await this.#locks.newest(ctx, project);
     const { data: begun } = rollbackParameters.safeParse(newest?.parameters);
     if (newest?.state !== 'running' || begun?.snapshot !== snapshot) return null;
     const [target, kept] = [
@@ -291,7 +291,7 @@ export class ProjectService implements ProjectRequests {
 
   /** Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data. */
   async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
-    const newest = await this.#turns.newest(ctx, project);
+    const newest = await this.#locks.newest(ctx, project);
     const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
     if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
       return undefined;

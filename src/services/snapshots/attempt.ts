@@ -185,7 +185,7 @@ class Attempt {
     await failPoint('before snapshot freeze');
     const [createdAt, frozenAtMs] = [new Date().toISOString(), performance.now()];
     void this.#repeat(this.#limitHold(mounted));
-    await forAll(mounted, (part) => this.#tell(part, 'freeze'));
+    await forAll(mounted, (part) => this.#sendPauseAction(part, 'freeze'));
     await failPoint('after snapshot freeze');
     await forAll(mounted, (part) => this.#capture(part));
     await forAll(mounted, (part) => this.#endPause(part));
@@ -253,7 +253,7 @@ class Attempt {
 
   async #endPause(part: Part): Promise<void> {
     part.pause = 'ending';
-    await this.#tell(part, 'end');
+    await this.#sendPauseAction(part, 'end');
     part.pause = 'ended';
   }
 
@@ -269,14 +269,14 @@ class Attempt {
     await this.#deps.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
   }
 
-  async #tell({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
+  async #sendPauseAction({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
     await this.#deps.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
   async #renewPause(part: Part): Promise<void> {
     const isHeld = () => part.pause === 'held';
     if (!isHeld()) return;
-    await this.#tell(part, 'renew').catch((reason: unknown) => {
+    await this.#sendPauseAction(part, 'renew').catch((reason: unknown) => {
       if (isHeld()) throw reason;
     });
   }
@@ -305,7 +305,7 @@ class Attempt {
   async #cleanUp(part: Part): Promise<void> {
     const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLEAN_UP_MS);
     await Promise.allSettled([
-      part.pause === 'ended' ? null : this.#tell(part, 'cancel', ctx),
+      part.pause === 'ended' ? null : this.#sendPauseAction(part, 'cancel', ctx),
       this.#deps.link.request(ctx, part.controller, discardRoute, part.key),
     ]);
   }

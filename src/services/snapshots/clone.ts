@@ -35,7 +35,7 @@ export interface CloneDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'store' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
 > {
-  readonly work: Pick<VolumeWork, 'convergeInTurn'>;
+  readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'get' | 'awaitEnd' | 'cancel'>;
   readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
@@ -205,7 +205,7 @@ async function finish(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
     throw new AppError('conflict', `volume ${name} was removed meanwhile`);
   await records.change(ctx, volume, (now) => ({ ...now, cloning: undefined, failure: undefined }));
   events.note({ type: 'snapshot', action: 'clone', actorId: volume.from, attributes: { clone: name } });
-  await work.convergeInTurn(ctx, name).catch((err: unknown) => {
+  await work.lockAndConverge(ctx, name).catch((err: unknown) => {
     ctx.log.info({ volume: name, err }, 'cannot finish the clone yet: retrying');
   });
 }

@@ -63,7 +63,7 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof p
     name: KIND,
     isForAnyHost: true,
     parameters: parametersShape,
-    waitsItsTurn: true,
+    queuesWhenBusy: true,
     steps: [
       { name: 'preparing the data', run: (ctx, rollback) => prepare(ctx, deps, rollback) },
       { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
@@ -106,7 +106,7 @@ export async function beginRollback(
 }
 
 /**
- * Returns the running rollback that the request repeats. A second one must not wait its turn: it would replace what containers write
+ * Returns the running rollback that the request repeats. A second one must not be queued: it would replace what containers write
  * after the first, and its user would never hear which snapshot has the data from before both.
  * @throws `conflict` if another rollback has one of the volumes
  */

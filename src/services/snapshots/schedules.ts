@@ -46,7 +46,7 @@ interface Check {
 
 const RETRY_MS = 600_000;
 /** One volume after the other keeps the holds short. But one that takes longer than this must not delay the others. */
-const TURN_MS = 300_000;
+const MAX_WAIT_MS = 300_000;
 
 /** Follows the schedules of the volumes that this host controls. */
 export class SnapshotSchedules {
@@ -72,14 +72,14 @@ export class SnapshotSchedules {
     const ids = new Set(volumes.map(({ id }) => id));
     for (const id of this.#checks.keys()) if (!ids.has(id)) this.#checks.delete(id);
     for (const { id, name } of volumes) {
-      // The schedule may have changed while earlier volumes had their turn.
+      // The schedule may have changed while earlier volumes were handled.
       const volume = records.readableVolume(name);
       if (volume?.id !== id || !isScheduled(volume) || !this.#needsCheck(volume)) continue;
-      const turn = new AbortController();
+      const finished = new AbortController();
       void this.#checkVolume(ctx, volume).finally(() => {
-        turn.abort();
+        finished.abort();
       });
-      await sleep(TURN_MS, turn.signal);
+      await sleep(MAX_WAIT_MS, finished.signal);
     }
   }
 

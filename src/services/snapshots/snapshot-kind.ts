@@ -41,7 +41,7 @@ export function snapshotKind(
   return {
     name: 'snapshot',
     isForAnyHost: true,
-    waitsItsTurn: true,
+    queuesWhenBusy: true,
     endsWithItsHost: true,
     parameters: z.object({
       name: z.string().regex(SNAPSHOT_NAME).optional(),

@@ -13,7 +13,7 @@ type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'store'>;
 /** Remembers what the store has, so that the regular check reads no disk. */
 export class Summaries {
   readonly #deps: SummariesDeps;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** By volume ID. Undefined: the volume has no snapshot. */
   readonly #known = new Map<string, SnapshotSummary | undefined>();
   /** IDs of the volumes in shared pools whose correction has not ended. */
@@ -61,7 +61,7 @@ export class Summaries {
   }
 
   async #correct(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
-    const stale = volumes.filter((one) => !this.#isTrue(one) && !this.#pending.has(one.id));
+    const stale = volumes.filter((one) => !this.#isUpToDate(one) && !this.#pending.has(one.id));
     void this.#correctShared(ctx, stale.filter(isShared));
     for (const volume of stale.filter((one) => !isShared(one)))
       await this.#update(ctx, volume, false).catch(() => undefined);
@@ -76,18 +76,18 @@ export class Summaries {
     }
   }
 
-  #isTrue({ id, snapshots }: VolumeRecord): boolean {
+  #isUpToDate({ id, snapshots }: VolumeRecord): boolean {
     return this.#known.has(id) && isDeepStrictEqual(this.#known.get(id), snapshots);
   }
 
   #update(ctx: Ctx, volume: VolumeRecord, hasChanged: boolean): Promise<void> {
     const { records, store } = this.#deps;
     const { id, name } = volume;
-    return this.#turns.run(id, ctx.signal, async () => {
+    return this.#locks.run(id, ctx.signal, async () => {
       if (hasChanged) this.#known.delete(id);
       if (!this.#known.has(id)) this.#known.set(id, summaryOf(await store.snapshots.list(replicaOf(volume))));
       const snapshots = this.#known.get(id);
-      if (!this.#isTrue(records.volume(name) ?? volume))
+      if (!this.#isUpToDate(records.volume(name) ?? volume))
         await records.change(ctx, volume, (now) => ({ ...now, snapshots }));
     });
   }

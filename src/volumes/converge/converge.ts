@@ -13,7 +13,7 @@ import type { VolumeDeps } from '../deps.js';
 import { isAt } from '../records/moving.js';
 import { activeReplica, storingNode } from '../records/volume.js';
 import { restoreAttachment } from '../storing/admissions.js';
-import { reclaimVolume } from '../storing/arrivals.js';
+import { reclaimVolume } from '../storing/cutover.js';
 import { Storing } from '../storing/storing.js';
 import { recordLaterDevice } from '../using/fencing.js';
 import { Using, chooseAccess } from '../using/using.js';

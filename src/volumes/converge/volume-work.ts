@@ -91,7 +91,7 @@ export class VolumeWork {
    * Waits for the volume's lock, and converges. For an operation, which holds no lock between its steps.
    * @throws what `converge` throws
    */
-  convergeInTurn(caller: Ctx, name: string): Promise<void> {
+  lockAndConverge(caller: Ctx, name: string): Promise<void> {
     const ctx = withDeadline(caller, this.#deps.mountTimeoutMs);
     return this.locks.run(ctx, name, () => this.converge(ctx, name, { detachNow: true }));
   }

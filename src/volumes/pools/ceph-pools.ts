@@ -105,7 +105,7 @@ export class CephPools {
   readonly #life: Ctx;
   readonly #deps: CephPoolsDeps;
   /** One trial at a time, because all trials of this host use the same images. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** By pool. Callers share a check that is in progress, so that they do not wait for each other. */
   readonly #checks = new Map<string, Promise<CephHealth>>();
   /** Like `#checks`. All write tests of this host use the same image. */
@@ -153,7 +153,7 @@ export class CephPools {
    */
   create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
     const { ceph, node, records } = this.#deps;
-    return this.#turns.run('trial', ctx.signal, async () => {
+    return this.#locks.run('trial', ctx.signal, async () => {
       this.#rejectIfLocal(given.name);
       const pool = await logIn(ctx, ceph, cephPoolOf(given));
       await records.cephPools.fetch(ctx, pool.name);

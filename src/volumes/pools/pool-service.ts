@@ -92,7 +92,7 @@ export class PoolService {
   readonly #deps: PoolServiceDeps;
   readonly #managed: ManagedPools;
   /** One change at a time, so that two pools get neither the same device nor the same space. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   /** @param life other hosts can list the pools until its signal aborts */
   constructor(life: Ctx, deps: PoolServiceDeps) {
@@ -201,7 +201,7 @@ export class PoolService {
         `--directory is the place of an image: for pool ${name}, give --size instead of --device`,
       );
     const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? ''), directory } : { device };
-    await this.#inTurn(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
+    await this.#withLock(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
   }
 
   /**
@@ -210,7 +210,7 @@ export class PoolService {
    */
   resize(ctx: Ctx, name: string, size: string | undefined): Promise<void> {
     const { cephPools, mounts, paths } = this.#deps;
-    return this.#inTurn(ctx, async () => {
+    return this.#withLock(ctx, async () => {
       if (cephPools.has(name))
         throw new AppError('invalid_argument', `pool ${name} is in Ceph: raise its quota there, or add OSDs`);
       await this.#requireExisting(name);
@@ -232,7 +232,7 @@ export class PoolService {
    */
   remove(ctx: Ctx, name: string, force = false): Promise<string> {
     if (this.#deps.cephPools.has(name)) return this.#deps.cephPools.remove(ctx, name, force);
-    return this.#inTurn(ctx, async () => {
+    return this.#withLock(ctx, async () => {
       await this.#requireExisting(name);
       if (name === 'default' && this.#deps.mounts.sourceOf(name) === undefined)
         throw new AppError(
@@ -272,8 +272,8 @@ export class PoolService {
     if (problem !== undefined) throw new AppError('conflict', problem);
   }
 
-  #inTurn<T>(ctx: Ctx, work: () => Promise<T>): Promise<T> {
-    return this.#turns.run('pools', ctx.signal, async () => {
+  #withLock<T>(ctx: Ctx, work: () => Promise<T>): Promise<T> {
+    return this.#locks.run('pools', ctx.signal, async () => {
       await this.#deps.mounts.reload();
       return work();
     });

@@ -1,7 +1,7 @@
 /**
  * Reads and changes what the record of a volume says about its move. Pure functions.
  *
- * The replicas pass these states: [old ready, new creating] while the data is copied, [new arriving, old deleting] after the switch,
+ * The replicas pass these states: [old ready, new creating] while the data is copied, [new cutover, old deleting] after the switch,
  * [new ready, old deleting] when the new host has accepted the data, and [new ready] at the end.
  */
 import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
@@ -24,13 +24,13 @@ export function isAt(
 }
 
 /** True from the switch of a move until the new host has accepted the data. Nobody has written to the volume in that time. */
-export function isArriving(volume: VolumeRecord): boolean {
-  return activeReplica(volume).state === 'arriving';
+export function isInCutover(volume: VolumeRecord): boolean {
+  return activeReplica(volume).state === 'cutover';
 }
 
 /** True if this node has the active replica, or the old one of a move whose data nobody has accepted yet. */
 export function dependsOn(volume: VolumeRecord, node: string): boolean {
-  const needed = isArriving(volume) ? volume.replicas : [activeReplica(volume)];
+  const needed = isInCutover(volume) ? volume.replicas : [activeReplica(volume)];
   return needed.some((replica) => replica.node === node);
 }
 
@@ -54,17 +54,17 @@ export function withoutReplicas(
 }
 
 /** Returns the volume with one replica in this place, whose host has yet to accept it. */
-export function withArrivingReplica(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
+export function withCutoverReplica(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
   const before = activeReplica(volume);
   // A Compose file still names the first pool.
   const updated =
     place.pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
-  return { ...volume, updated, replicas: [{ ...before, ...recordOf(place), generation, state: 'arriving' }] };
+  return { ...volume, updated, replicas: [{ ...before, ...recordOf(place), generation, state: 'cutover' }] };
 }
 
 /** Returns the volume after the switch of its move. */
 export function withSwitchedReplicas(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
-  const switched = withArrivingReplica(volume, place, generation);
+  const switched = withCutoverReplica(volume, place, generation);
   return {
     ...switched,
     replicas: [activeReplica(switched), { ...activeReplica(volume), state: 'deleting' }],

@@ -25,7 +25,7 @@ import {
   type VolumeRecord,
   type Reservation,
 } from '../../cluster/state/records.js';
-import { isArriving } from './moving.js';
+import { isInCutover } from './moving.js';
 import { needsMark, type Removal, withMark } from './removal-mark.js';
 import {
   beingRemovedError,
@@ -218,7 +218,7 @@ export class VolumeRecords extends KnownVolumes {
       const volume = this.#existing(name, id);
       if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'unavailable');
       this.rejectIfBusy(volume);
-      if (isArriving(volume)) throw unfinishedMoveError(name);
+      if (isInCutover(volume)) throw unfinishedMoveError(name);
       const user = this.usedBy(volume);
       if (user !== undefined) throw volumeInUseError(name, this.nodeName(user));
       if (this.volume(newName))
@@ -320,7 +320,7 @@ export class VolumeRecords extends KnownVolumes {
       if (volume?.id !== id || !needsMark(volume, removal)) return null;
       if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
       // The only copy may be on the old host, and would not reach the trash.
-      if (isArriving(volume)) throw unfinishedMoveError(name);
+      if (isInCutover(volume)) throw unfinishedMoveError(name);
       // Throws if a newer version has written the target: this one could not finish the removal.
       this.target(id);
       // Each attachment writes the volume's record.

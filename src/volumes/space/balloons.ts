@@ -113,7 +113,7 @@ export class Balloons {
   readonly #remote: RemoteBalloons;
   /** By disk. */
   readonly #resizes = new Map<string, BalloonResizes>();
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   readonly #returning = new ReturningSpace();
   readonly #borrowers = new Borrowers();
   /** By volume ID. */
@@ -187,7 +187,7 @@ export class Balloons {
     this.#preparing.add(volume.id);
     try {
       // A plan that was made before may still resize this balloon.
-      await this.#turns.run(disk.id, limited.signal, () => Promise.resolve());
+      await this.#locks.run(disk.id, limited.signal, () => Promise.resolve());
       await fileSystems.resizeBalloon(limited, paths.mountpoint(volume.id), size);
     } catch (err) {
       ctx.log.debug({ volume: volume.name, size, err }, 'the file .balloon of the volume grows later');
@@ -310,7 +310,7 @@ export class Balloons {
   async #keep(ctx: Ctx, pool: string): Promise<void> {
     const { id } = await this.#deps.store.diskOf(pool);
     const resizes = this.#resizesOn(id);
-    await this.#turns.run(id, ctx.signal, async () => {
+    await this.#locks.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
       for (const one of await this.#poolsOn(id, pool)) await this.#deps.store.claims.recount(one);

@@ -80,7 +80,7 @@ interface Request {
 export class SnapshotSpace {
   readonly #deps: SnapshotSpaceDeps;
   /** By disk ID: two callers must not both get the same space. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(deps: SnapshotSpaceDeps) {
     this.#deps = deps;
@@ -111,7 +111,7 @@ export class SnapshotSpace {
     const { replica } = need;
     const { pool } = replica;
     const { id } = await store.diskOf(pool);
-    const claim = await this.#turns.run(id, ctx.signal, async () => this.#claim(need, await measure()));
+    const claim = await this.#locks.run(id, ctx.signal, async () => this.#claim(need, await measure()));
     const release = () => {
       claim.release();
       // A clone that has failed has no data to count, and a move has none yet.

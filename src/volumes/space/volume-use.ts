@@ -145,7 +145,7 @@ export class VolumeUse {
   #useOf(volume: VolumeRecord, found: Measured, isBusy: boolean): Use {
     const [{ pool }, sizeBytes] = [activeReplica(volume), fileSystemBytesOf(volume)];
     const { free, balloon, used, data, files, device } = found;
-    const stalledMs = this.#howLong('stalled', device) ?? 0;
+    const stalledMs = this.#msInState('stalled', device) ?? 0;
     const isStoredHere = isStoredOn(volume, this.#deps.node);
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
     const space = { sizeBytes, free, balloon, used, data, files };
@@ -182,10 +182,10 @@ export class VolumeUse {
    */
   async howLong(state: 'idle' | 'stalled', device: string): Promise<number | null> {
     await this.#readActivities();
-    return this.#howLong(state, device);
+    return this.#msInState(state, device);
   }
 
-  #howLong(state: 'idle' | 'stalled', device: string): number | null {
+  #msInState(state: 'idle' | 'stalled', device: string): number | null {
     const found = this.#activities.get(path.basename(device));
     if (!found) return null;
     return found.state === state ? performance.now() - found.sinceMs : 0;

@@ -4,7 +4,7 @@ import { LostDataError } from '../../dataplane/pools/pool.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isArriving } from '../records/moving.js';
+import { isInCutover } from '../records/moving.js';
 import {
   replicaOf,
   isControlledBy,
@@ -112,7 +112,7 @@ export async function explainMissingData(
   if (volume?.status !== 'ready' || isRestoring(volume) || !isReachableFrom(volume, deps.node))
     return failure;
   // The data of a move is not in its place until it is accepted, and the failure says why it is not.
-  if (isArriving(volume)) return failure;
+  if (isInCutover(volume)) return failure;
   // A shared pool may not answer, and each new device has had this check.
   if (isShared(volume)) return failure;
   try {

@@ -15,7 +15,7 @@
  */
 import type { CanRecreate } from '../../dataplane/vsm/targets.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import { isArriving } from '../records/moving.js';
+import { isInCutover } from '../records/moving.js';
 import { isRestoring, isShared } from '../records/volume.js';
 
 /** What the host that stores a volume observes of its replica and its target. */
@@ -89,7 +89,7 @@ export function planStoring(
     case 'creating':
       return planCreation(volume, hasData, finish);
     case 'ready':
-      if (isArriving(volume)) return ['acceptReplica'];
+      if (isInCutover(volume)) return ['acceptReplica'];
       if (target.lostEpoch !== undefined) return ['replaceAttachment'];
       return isRestoring(volume) ? finish : planTarget(observed, isUnused);
     case 'removing':

@@ -11,7 +11,7 @@ export class SleepTimers {
   /** By volume name. */
   readonly #timers = new Map<string, NodeJS.Timeout>();
   /** One volume at a time waits for its check, so that mounts of the others do not. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(signal: AbortSignal, check: (name: string) => Promise<void>) {
     this.#signal = signal;
@@ -25,7 +25,7 @@ export class SleepTimers {
     if (inMs <= 0 || inMs >= MAX_TIMER_MS) return;
     const fallAsleep = () => {
       this.#timers.delete(name);
-      this.#turns.run('', this.#signal, () => this.#check(name)).catch(() => undefined);
+      this.#locks.run('', this.#signal, () => this.#check(name)).catch(() => undefined);
     };
     this.#timers.set(name, setTimeout(fallAsleep, inMs + 1).unref());
   }

@@ -14,7 +14,7 @@ import {
   wantedOf,
 } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
-import { isArriving } from '../records/moving.js';
+import { isInCutover } from '../records/moving.js';
 import {
   activeReplica,
   isControlledBy,
@@ -27,7 +27,7 @@ import {
   withActiveReplica,
 } from '../records/volume.js';
 import { replaceAttachment } from './admissions.js';
-import { acceptReplica } from './arrivals.js';
+import { acceptReplica } from './cutover.js';
 import { rejectReplacedFile } from './data-problems.js';
 import { IdleTimes } from './idle-times.js';
 import type { StoringStep, ObservedStorage } from './plan.js';
@@ -89,7 +89,7 @@ export class Storing {
   async look(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { node, records, store, targets } = this.#deps;
     if (!isControlledBy(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
-    if (isShared(volume)) return this.#lookAtSharedPool(ctx, volume, options);
+    if (isShared(volume)) return this.#observeSharedPool(ctx, volume, options);
     // The record of the target can arrive later than that of the volume, because they have separate watches.
     if ((volume.status === 'creating' || isRestoring(volume)) && records.target(volume.id) === null)
       await records.fetch(ctx, volume.name);
@@ -100,11 +100,11 @@ export class Storing {
   }
 
   /** Reads the records again before data is created, moved or deleted: another host may have become the controller. */
-  async #lookAtSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
+  async #observeSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { records, store } = this.#deps;
     const replica = replicaOf(volume);
     const isSettled = volume.status === 'ready' && !isRestoring(volume);
-    const isInPlace = isSettled && !isArriving(volume);
+    const isInPlace = isSettled && !isInCutover(volume);
     // The steps of using must not wait for the pool: each question takes long, and a pool that is down must not keep a device here.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
@@ -145,7 +145,7 @@ export class Storing {
   async #observedTarget(ctx: Ctx, seen: SeenTarget): Promise<ObservedStorage['target']> {
     const { engine, records, targets } = this.#deps;
     const { wanted, target, options } = seen;
-    const mayRest = this.#mayRest(seen);
+    const mayRest = this.#maySleep(seen);
     const needsNewLabel = wanted.target?.isRenamed === true && wanted.isStoredHere && records.current;
     const canRecreate = needsNewLabel && wanted.attachment === null ? 'at once' : targets.canRecreate(target);
     const isBusy = options.inBackground !== true || target.status?.holding === 'yes';
@@ -161,7 +161,7 @@ export class Storing {
   }
 
   /** Whether the target is asleep and may stay so, or has been idle for long enough. */
-  #mayRest({ wanted, target }: SeenTarget): boolean {
+  #maySleep({ wanted, target }: SeenTarget): boolean {
     const { records, vsmIdleMs } = this.#deps;
     const { id } = wanted.volume;
     const isNeeded = needsTarget(wanted) || vsmIdleMs === Infinity;

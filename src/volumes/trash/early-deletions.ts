@@ -35,7 +35,7 @@ export class EarlyDeletions {
   /** What is not delivered yet, by volume ID. */
   readonly #pending = new Map<string, EarlyDeletion>();
   /** No write of the file waits for a delivery. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   #loading: Promise<void> | null = null;
   #target: { readonly ctx: Ctx; readonly announcer: Announcer } | null = null;
 
@@ -68,7 +68,7 @@ export class EarlyDeletions {
     await this.#load();
     if (this.#pending.size === 0) return;
     const ctx = withDeadline(this.#target.ctx, DELIVERY_MS);
-    await this.#turns
+    await this.#locks
       .run('delivery', ctx.signal, () => this.#deliver(ctx, announcer))
       .catch((err: unknown) => {
         ctx.log.debug({ err }, 'cannot report a purge yet: retrying');
@@ -106,7 +106,7 @@ export class EarlyDeletions {
       this.#pending.size === 0
         ? rm(this.#file, { force: true })
         : writeFileAtomic(this.#file, JSON.stringify([...this.#pending.values()]));
-    await this.#turns.run('file', ctx.signal, write).catch((err: unknown) => {
+    await this.#locks.run('file', ctx.signal, write).catch((err: unknown) => {
       ctx.log.debug({ err }, 'cannot save the reports about purges');
     });
   }

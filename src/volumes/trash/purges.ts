@@ -3,7 +3,7 @@
  *
  * INVARIANTS
  * - A purge first marks the record, which excludes a restore. Only a pool of this host that needs space does not wait for an unavailable etcd.
- * - Nobody waits for etcd while it has the turn of a volume. A pool that needs space would wait too.
+ * - Nobody waits for etcd while it holds the lock of a volume. A pool that needs space would wait too.
  * - A purge never touches data outside of the trash, whatever the records say.
  * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
  */
@@ -44,7 +44,7 @@ export class Purges {
   readonly #deps: PurgesDeps;
   readonly #earlyDeletions: Pick<EarlyDeletions, 'report'>;
   /** By volume ID: a purge and a restore of the same data never overlap. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** IDs of the volumes whose purge has failed. A full pool retries often, and the log says it only once. */
   readonly #undeletable = new Set<string>();
 
@@ -58,7 +58,7 @@ export class Purges {
    * @throws LostDataError if it was purged
    */
   takeOut(ctx: Ctx, replica: ReplicaKey): Promise<void> {
-    return this.#turns.run(replica.volumeId, ctx.signal, () => this.#deps.store.restore(replica));
+    return this.#locks.run(replica.volumeId, ctx.signal, () => this.#deps.store.restore(replica));
   }
 
   /**
@@ -150,7 +150,7 @@ export class Purges {
   async #delete(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
     const { volumeId } = replica;
     await failPoint('before purge');
-    const isDeleted = await this.#turns.run(volumeId, ctx.signal, async () => {
+    const isDeleted = await this.#locks.run(volumeId, ctx.signal, async () => {
       if (this.wantedIds().has(volumeId)) return false;
       await this.#deps.store.purge(replica);
       return true;

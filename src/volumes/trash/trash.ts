@@ -48,9 +48,9 @@ export class Trash {
   readonly #purges: Purges;
   readonly #tidying: Tidying;
   /** By disk ID: two callers that need the same space do not both purge for it. */
-  readonly #purgeTurns = new KeyedMutex();
+  readonly #purgeLocks = new KeyedMutex();
   /** By disk ID: two thick replicas do not both count on the same free space. */
-  readonly #thickTurns = new KeyedMutex();
+  readonly #thickLocks = new KeyedMutex();
   /** By disk ID. */
   readonly #writes = new RecentWrites(WRITES_MS);
   #pools = new Set<string>();
@@ -133,9 +133,9 @@ export class Trash {
     const { store } = this.#deps;
     const { pool, isThick, sizeBytes } = replica;
     // `work` explains a pool that cannot be read.
-    const turn = isThick ? ((await store.diskOf(pool).catch(() => null))?.id ?? pool) : null;
+    const diskId = isThick ? ((await store.diskOf(pool).catch(() => null))?.id ?? pool) : null;
     try {
-      return await (turn === null ? work() : this.#thickTurns.run(turn, ctx.signal, work));
+      return await (diskId === null ? work() : this.#thickLocks.run(diskId, ctx.signal, work));
     } catch (cause) {
       if (!hasCode(cause, 'no_space')) throw cause;
       const disk = await store.diskOf(pool);
@@ -144,7 +144,7 @@ export class Trash {
       throw new AppError('no_space', cause.message + hint, { cause });
     } finally {
       // The allocation of a command is no sign that somebody is filling the disk.
-      if (turn !== null) this.#writes.forget(turn);
+      if (diskId !== null) this.#writes.forget(diskId);
     }
   }
 
@@ -165,7 +165,7 @@ export class Trash {
     try {
       const disk = await this.#deps.store.diskOf(pool);
       if (demand.bytesOn(disk, Infinity) <= 0) return false;
-      const purging = this.#purgeTurns.run(disk.id, ctx.signal, () => this.#reclaim(ctx, pool, demand));
+      const purging = this.#purgeLocks.run(disk.id, ctx.signal, () => this.#reclaim(ctx, pool, demand));
       return await unlessAborted(purging, ctx.signal);
     } catch (err) {
       ctx.log.debug({ pool, err }, 'cannot take space back from the trash');

@@ -54,7 +54,7 @@ export class Upkeep {
   /** Checks volumes without waiting for the timer. Does nothing until `follow`. */
   #checkSoon: (names: readonly string[]) => void = () => undefined;
   /** Selects the settled volume that the next regular check includes. */
-  #turn = 0;
+  #round = 0;
   /** Names of the volumes whose check waits for their lock. */
   readonly #waiting = new Set<string>();
   /** Names of the shared pools whose regular check is in progress. */
@@ -72,7 +72,7 @@ export class Upkeep {
 
   /**
    * Applies the requested state of the volumes. If that fails for a volume, its Status shows why.
-   * @param which `changed` leaves out settled volumes, except for one in turn, in case a change has gone unnoticed.
+   * @param which `changed` leaves out settled volumes, except for one, round-robin, in case a change has gone unnoticed.
    */
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
@@ -84,11 +84,11 @@ export class Upkeep {
     );
     work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
-    const inTurn = settled[this.#turn++ % settled.length];
+    const sampled = settled[this.#round++ % settled.length];
     const check = async (volume: VolumeRecord) => {
       if (
         ctx.signal.aborted ||
-        (which === 'changed' && volume !== inTurn && (await this.#isSettled(ctx, volume)))
+        (which === 'changed' && volume !== sampled && (await this.#isSettled(ctx, volume)))
       )
         return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
@@ -277,24 +277,24 @@ export class Upkeep {
       }
       const isDuplicate = isDuplicateNode(this.#deps);
       if (!isDuplicate && which === 'urgent' && !isUrgentAtStart(this.#deps, volume)) return;
-      await this.#inTurn(withDeadline(ctx, mountTimeoutMs), volume, isDuplicate);
+      await this.#maintainLocked(withDeadline(ctx, mountTimeoutMs), volume, isDuplicate);
     } catch (err) {
       ctx.log.debug({ volume: name, err }, 'cannot apply the requested state of the volume yet: retrying');
     }
   }
 
-  async #inTurn(ctx: Ctx, volume: VolumeRecord, isDuplicate: boolean): Promise<void> {
+  async #maintainLocked(ctx: Ctx, volume: VolumeRecord, isDuplicate: boolean): Promise<void> {
     const { work } = this.#deps;
     const { name } = volume;
     this.#waiting.add(name);
-    const turn = work.locks.run(ctx, name, async () => {
+    const locked = work.locks.run(ctx, name, async () => {
       this.#waiting.delete(name);
       if (isDuplicate) await stopServing(ctx, this.#deps, volume);
       // A volume that is prepared for a container is mounted or released in a moment.
       else if (!work.isAboutToBeMounted(volume)) await this.#reconcileOne(ctx, name);
     });
     // The check itself cannot end at the signal while it waits for a disk that hangs.
-    await unlessAborted(turn, ctx.signal).catch((reason: unknown) => {
+    await unlessAborted(locked, ctx.signal).catch((reason: unknown) => {
       this.#waiting.delete(name);
       throw reason;
     });

@@ -4,7 +4,7 @@ import { roleInEvent } from '../../lib/container-labels.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { hasOutdatedAddress } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
-import { isArriving } from '../records/moving.js';
+import { isInCutover } from '../records/moving.js';
 import { isRestoring, isStoredOn } from '../records/volume.js';
 
 type Deps = Pick<VolumeDeps, 'records' | 'counts'>;
@@ -52,6 +52,6 @@ function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
 export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean {
   const { records, node, counts } = deps;
   if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
-  if (volume.status !== 'ready' || isRestoring(volume) || isArriving(volume)) return true;
+  if (volume.status !== 'ready' || isRestoring(volume) || isInCutover(volume)) return true;
   return records.isAttachedElsewhere(volume.id, node) || hasOutdatedAddress(deps, volume);
 }

@@ -29,11 +29,11 @@ interface Deps extends VolumeDeps {
 }
 
 /** A start that fails causes no event of its container. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
-const LOOK_MS = 15_000;
+const POLL_MS = 15_000;
 /** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
 const WATCH_MS = 60_000;
 /** Otherwise it looks this often, for failures that give no hint, such as a mount during a join. */
-const SLOW_LOOK_MS = 600_000;
+const SLOW_POLL_MS = 600_000;
 const FETCH_MS = 3000;
 /** Between these limits, the pause after a failed start is a quarter of the time for which the starts have failed. */
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
@@ -60,7 +60,7 @@ export class WaitingContainers {
   readonly #starting = new Set<string>();
   #deadDeviceUsers: readonly ContainerProblem[] = [];
   #isLooking = false;
-  #lookAtMs = 0;
+  #pollAtMs = 0;
   #watchUntilMs = 0;
   #hasEngineStarted = false;
 
@@ -111,14 +111,14 @@ export class WaitingContainers {
     if (action === 'stop') this.#failedStarts.noteStop(actorId, timeMsOf(event));
     if (!ACTIONS.includes(action)) return;
     const isKnown = this.#problems.has(actorId) || this.#failedStarts.notes.has(actorId);
-    if (isKnown || this.#expectsChange()) this.#lookAtMs = 0;
+    if (isKnown || this.#expectsChange()) this.#pollAtMs = 0;
   }
 
   #hearVolume(event: DockerEvent): void {
     const id = event.attributes['container'];
     if (event.action !== 'unmount' || id === undefined) return;
     this.#failedStarts.noteUnmount(id, timeMsOf(event));
-    if (this.#failedStarts.notes.has(id)) this.#lookAtMs = 0;
+    if (this.#failedStarts.notes.has(id)) this.#pollAtMs = 0;
   }
 
   /**
@@ -127,13 +127,13 @@ export class WaitingContainers {
    */
   async check(ctx: Ctx): Promise<void> {
     if (this.#isLooking || this.#deps.isBeingTakenDown?.() === true) return;
-    if (this.#judge().length === 0 && performance.now() < this.#lookAtMs) return;
+    if (this.#judge().length === 0 && performance.now() < this.#pollAtMs) return;
     this.#isLooking = true;
     try {
       if (!(await this.#deps.engine.answers(ctx))) return;
-      await this.#look(ctx);
+      await this.#poll(ctx);
     } catch (err) {
-      this.#lookAtMs = performance.now() + MIN_PAUSE_MS;
+      this.#pollAtMs = performance.now() + MIN_PAUSE_MS;
       ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
       return;
     } finally {
@@ -143,13 +143,13 @@ export class WaitingContainers {
   }
 
   #watch(): void {
-    this.#lookAtMs = 0;
+    this.#pollAtMs = 0;
     this.#watchUntilMs = performance.now() + WATCH_MS;
   }
 
-  async #look(ctx: Ctx): Promise<void> {
-    // This comes first, so that a hint during this look causes another one.
-    this.#lookAtMs = Infinity;
+  async #poll(ctx: Ctx): Promise<void> {
+    // This comes first, so that a hint during this poll causes another one.
+    this.#pollAtMs = Infinity;
     await this.#failedStarts.load(ctx);
     const known = this.#evidence();
     this.#inspected = await this.#inspection.run(ctx, {
@@ -160,14 +160,14 @@ export class WaitingContainers {
     await this.#updateNotes(ctx);
     const users = await findDeadDeviceUsers(ctx, this.#deps);
     this.#report(this.#problems, users);
-    this.#lookAtMs = Math.min(this.#lookAtMs, performance.now() + this.#nextLookMs());
+    this.#pollAtMs = Math.min(this.#pollAtMs, performance.now() + this.#nextPollMs());
   }
 
-  #nextLookMs(): number {
+  #nextPollMs(): number {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     // The engine still shows a container as restarting for a moment after it has given up.
     if (failed.some(({ id, state }) => state === 'starting' && !this.#starting.has(id))) return 0;
-    return this.#expectsChange() || performance.now() < this.#watchUntilMs ? LOOK_MS : SLOW_LOOK_MS;
+    return this.#expectsChange() || performance.now() < this.#watchUntilMs ? POLL_MS : SLOW_POLL_MS;
   }
 
   /** Returns true if a container waits or has a dead device. One that is held back can stay so for months, and must not keep the host busy. */
@@ -266,7 +266,7 @@ export class WaitingContainers {
     } finally {
       this.#failedStarts.noteOwnStart(id);
       this.#starting.delete(id);
-      this.#lookAtMs = 0;
+      this.#pollAtMs = 0;
     }
   }
 

@@ -41,7 +41,7 @@ export function useLab(lab: FailoverLab): () => Places {
 export async function expectShop(lab: FailoverLab, host: LabHost, number: number): Promise<void> {
   await lab.shop.untilWorksOn(host);
   await lab.shop.verify(host);
-  const record = await lab.untilRecord(host, 'no failover is in progress', ({ arrival }) => !arrival);
+  const record = await lab.untilRecord(host, 'no failover is in progress', ({ takeover }) => !takeover);
   expect(record).toMatchObject({ node: host.name, number });
 }
 

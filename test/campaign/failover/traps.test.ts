@@ -155,7 +155,7 @@ test('trap 7: a project that cannot start is tried five times and reported, and 
   await standby.ok('create', '--name', 'cron', 'lab');
   await lab.powerOff(active);
   try {
-    await lab.untilRecord(third, 'the plugin gives up', ({ arrival }) => arrival?.state === 'failed');
+    await lab.untilRecord(third, 'the plugin gives up', ({ takeover }) => takeover?.state === 'failed');
     expect((await openebs(third, 'status')).stdout).toMatch(/another container has the name cron. .*5 tries/);
     await lab.powerOn(active);
     await expectShop(lab, active, number + 2);

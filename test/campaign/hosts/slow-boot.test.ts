@@ -33,8 +33,8 @@ test('docker volume ls and docker openebs work right after an enable', async () 
 test('an invalid setting makes each enable fail, until it is corrected', async () => {
   await disablePlugin(host);
   await host.ok('plugin', 'set', 'openebs', 'DEFAULT_SIZE=huge');
-  for (const turn of ['first', 'second'])
-    expect((await host.docker('plugin', 'enable', 'openebs')).code, turn).not.toBe(0);
+  for (const round of ['first', 'second'])
+    expect((await host.docker('plugin', 'enable', 'openebs')).code, round).not.toBe(0);
   await host.ok('plugin', 'set', 'openebs', 'DEFAULT_SIZE=100M');
   await host.ok('plugin', 'enable', 'openebs');
   await createVolume(host, 'other', {});

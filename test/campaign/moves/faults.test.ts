@@ -185,7 +185,7 @@ test('a move goes on after a kill of the old or the new plugin', async () => {
   await startIdle(other, 'app', 'killed', '--stop-timeout', '0');
   const rounds: [LabHost, FailPoint][] = [
     [other, 'before move mark'],
-    [frail, 'before arrival record'],
+    [frail, 'before cutover record'],
     [other, 'after move mark'],
     [frail, 'before acceptReplica'],
     [other, 'before moved replica deletion'],
@@ -220,7 +220,7 @@ test('a move is canceled while its container is stopped, and a full pool refuses
 test('a move goes on after a power failure of the new host, which has accepted the data', async () => {
   await createVolume(other, 'power', { size: '64M' });
   await seed(other, 'power');
-  await waitAt('before arrival record', () => openebs(other, `volume move power ${frail.name}`));
+  await waitAt('before cutover record', () => openebs(other, `volume move power ${frail.name}`));
   await frail.reboot();
   await untilOnlyOn(frail, 'power');
   await checkedMib(frail, 'power');

@@ -15,7 +15,7 @@ import {
   MIB,
   allocatedBytes,
   ctx,
-  expectArrival,
+  expectTransferred,
   host,
   prepare,
   pull,
@@ -35,7 +35,7 @@ it.each(['ext4', 'xfs', 'btrfs'])('on %s, what snapshots have in common travels 
   await take(move, 'b');
   write(move, 4 * KIB, 2 * MIB);
   expect((await pull(move, true)).sentBytes).toBe(4 * MIB + 2 * CHUNK);
-  await expectArrival(move, ['a', 'b']);
+  await expectTransferred(move, ['a', 'b']);
   const { sharedBytes } = await store.claims.count(move.moved);
   expect(sharedBytes).toBe(pool === 'ext4' ? 0 : 4 * MIB - 4 * KIB);
   if (pool === 'btrfs') expect(run('lsattr', host.fileOf(move.moved))).toMatch(/^\S*C/);
@@ -48,7 +48,7 @@ it('a thick volume gets all of its blocks for itself, and keeps those that becom
   await pull(move, false);
   writeAt(host.fileOf(move.source), Buffer.alloc(MIB), 0);
   await pull(move, true);
-  await expectArrival(move, ['a']);
+  await expectTransferred(move, ['a']);
   expect(allocatedBytes(move.moved)).toBeGreaterThanOrEqual(move.source.sizeBytes);
   expect((await store.claims.count(move.moved)).sharedBytes).toBe(0);
 });
@@ -94,7 +94,7 @@ it('a pool without room refuses before the pass, and a pass stops before the res
   expect((await store.diskOf('ext4')).freeBytes).toBeGreaterThanOrEqual(reserveOf(disk) - CHUNK);
   fs.rmSync(filler);
   await pull(move, true);
-  await expectArrival(move);
+  await expectTransferred(move);
 });
 
 it('a failure at any step loses nothing, and the next call completes the move', async () => {
@@ -122,7 +122,7 @@ it('a failure at any step loses nothing, and the next call completes the move', 
     expect.arrayContaining(['before description of received snapshot', 'after adoption of data']),
   );
   await host.startStore().maintain(ctx, move.moved);
-  await expectArrival(move, ['a']);
+  await expectTransferred(move, ['a']);
 });
 
 it('a discard after an interrupted adoption keeps the snapshots', async () => {
@@ -135,7 +135,7 @@ it('a discard after an interrupted adoption keeps the snapshots', async () => {
   );
   await expect(transfers.adopt(ctx, move.moved)).rejects.toThrow('after adoption of data');
   await transfers.discard(move.moved);
-  await expectArrival(move, ['a']);
+  await expectTransferred(move, ['a']);
 });
 
 it('refuses to offer a replica with copies that would not travel', async () => {
@@ -165,7 +165,7 @@ it('a volume moves between two pools of one host', async () => {
   const move = await prepare('ext4');
   write(move, 2 * MIB);
   expect((await pull(move, true, THIS_HOST)).sentBytes).toBe(2 * MIB);
-  await expectArrival(move);
+  await expectTransferred(move);
 });
 
 describeTransfers('of files from btrfs to ext4', ctx, () => [

@@ -15,8 +15,8 @@ function held() {
   return { operation, begun: begun.promise, release: release.resolve as () => void };
 }
 
-const turns = async (count = 5) => {
-  for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
+const ticks = async (count = 5) => {
+  for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
 };
 
 describe('a keyed mutex', () => {
@@ -25,7 +25,7 @@ describe('a keyed mutex', () => {
     const seen: string[] = [];
     const operation = (name: string) => async () => {
       seen.push(`${name} begins`);
-      await turns(2);
+      await ticks(2);
       seen.push(`${name} ends`);
     };
     await Promise.all(['a', 'b', 'c'].map((name) => mutex.run('db', never, operation(name))));
@@ -83,11 +83,11 @@ describe('a keyed mutex', () => {
     const waiting = mutex.run('db', caller.signal, () => Promise.resolve());
     caller.abort(new Error('gone'));
     await expect(waiting).rejects.toThrow('gone');
-    await turns();
+    await ticks();
 
     let overlapped = false;
     const third = mutex.run('db', never, () => Promise.resolve((overlapped = true)));
-    await turns();
+    await ticks();
     expect(overlapped).toBe(false);
     first.release();
     await holding;
@@ -106,7 +106,7 @@ describe('a keyed mutex', () => {
         for (const { timeout, work, pause } of steps) {
           const giveUp = new AbortController();
           if (timeout !== null) {
-            void turns(timeout).then(() => {
+            void ticks(timeout).then(() => {
               giveUp.abort(new Error('gone'));
             });
           }
@@ -114,12 +114,12 @@ describe('a keyed mutex', () => {
             mutex
               .run('db', giveUp.signal, async () => {
                 most = Math.max(most, ++running);
-                await turns(work);
+                await ticks(work);
                 running--;
               })
               .catch(() => undefined),
           );
-          await turns(pause);
+          await ticks(pause);
         }
         await Promise.all(calls);
         expect(most).toBeLessThanOrEqual(1);

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { TURNS_AT_ONCE, WaitingRoom } from '../../../src/lib/waiting-room.js';
+import { ADMISSIONS_AT_ONCE, WaitingRoom } from '../../../src/lib/waiting-room.js';
 
 let server: Server;
 let clients: Socket[];
@@ -20,9 +20,9 @@ beforeEach(async () => {
   });
   const kindOfCaller = () => {
     greetings += 1;
-    return Promise.resolve('stranger' as const);
+    return Promise.resolve('unauthenticated' as const);
   };
-  new WaitingRoom(server, { turnsPerSecond: 1, kindOfCaller });
+  new WaitingRoom(server, { admissionsPerSecond: 1, kindOfCaller });
   await once(server.listen(0, '127.0.0.1'), 'listening');
 });
 
@@ -44,31 +44,31 @@ async function until(isDone: () => boolean): Promise<void> {
   while (!isDone()) await new Promise(setImmediate);
 }
 
-it('gives the next turn to who had none: another address, or another greeting', async () => {
+it('first admits who was not admitted yet: another address, or another greeting', async () => {
   greet('first');
   await until(() => served.length === 1);
-  for (let left = TURNS_AT_ONCE - 1; left > 0; left--) greet('flood');
-  await until(() => served.length === TURNS_AT_ONCE);
+  for (let left = ADMISSIONS_AT_ONCE - 1; left > 0; left--) greet('flood');
+  await until(() => served.length === ADMISSIONS_AT_ONCE);
   greet('other', '127.0.0.2');
   greet('longer one');
   for (let left = 10; left > 0; left--) greet('flood');
-  await until(() => greetings === TURNS_AT_ONCE + 12);
+  await until(() => greetings === ADMISSIONS_AT_ONCE + 12);
   await vi.advanceTimersByTimeAsync(2000);
   await until(() => served.every(({ text }) => text !== ''));
-  const later = served.slice(TURNS_AT_ONCE).map(({ text }) => text);
+  const later = served.slice(ADMISSIONS_AT_ONCE).map(({ text }) => text);
   expect(later.toSorted()).toEqual(['longer one', 'other']);
 });
 
-it('gives turns to another address while a stranger varies his greeting', async () => {
-  for (let left = TURNS_AT_ONCE; left > 0; left--) greet('flood');
-  await until(() => served.length === TURNS_AT_ONCE);
+it('admits another address while an unauthenticated caller varies his greeting', async () => {
+  for (let left = ADMISSIONS_AT_ONCE; left > 0; left--) greet('flood');
+  await until(() => served.length === ADMISSIONS_AT_ONCE);
   greet('peer', '127.0.0.2');
   greet('peer', '127.0.0.2');
   for (let length = 10; length < 60; length++) greet('x'.repeat(length));
-  await until(() => greetings === TURNS_AT_ONCE + 52);
+  await until(() => greetings === ADMISSIONS_AT_ONCE + 52);
   await vi.advanceTimersByTimeAsync(3000);
   await until(() => served.every(({ text }) => text !== ''));
-  const later = served.slice(TURNS_AT_ONCE).map(({ text }) => text);
+  const later = served.slice(ADMISSIONS_AT_ONCE).map(({ text }) => text);
   expect(later).toEqual(['peer', expect.stringMatching(/^x/), 'peer']);
 });
 

@@ -44,7 +44,7 @@ const polish: OperationKind<string> = {
   undo: run('undo'),
 };
 
-const queued: OperationKind<string> = { ...polish, name: 'queued', waitsItsTurn: true };
+const queued: OperationKind<string> = { ...polish, name: 'queued', queuesWhenBusy: true };
 
 /** Only the host that runs it may ask for it. */
 const local: OperationKind<string> = {

@@ -19,7 +19,7 @@ import { keys } from '../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { records } from '../../../src/cluster/state/records.js';
 import type { State } from '../../../src/cluster/state/state.js';
-import { split, type Thing, turn, UnreliableEngine } from '../../fakes/untold-engine.js';
+import { split, type Thing, tick, UnreliableEngine } from '../../fakes/untold-engine.js';
 import { createRandom, type Random } from '../../support/random.js';
 
 const log = createLog('silent');
@@ -89,7 +89,7 @@ class Host {
       overwrite: false,
       kinds: new Set(kindsOf(version)),
       run: async ({ id, name: called, inspect }) => {
-        await turn();
+        await tick();
         if ((left -= 1) >= 0) throw new AppError('unavailable', 'the sandbox is unavailable');
         const { Running: running } = inspect['State'] as { Running: boolean };
         return give({ name: called, running }, { host: this.name, id, version });
@@ -211,7 +211,7 @@ class World {
       if (registrator) engine.deliverAll();
     }
     for (let quiet = 0; quiet < 10; quiet += 1) {
-      await turn();
+      await tick();
       if (this.hosts.some(({ isBusy }) => isBusy)) quiet = 0;
       // As each minute: sources that were unknown may be known now.
       else if (quiet === 5) for (const { registrator } of this.hosts) registrator?.complete();
@@ -263,8 +263,8 @@ const actions = Object.entries(shares).flatMap(([action, share]) =>
   Array<Action>(share).fill(action as Action),
 );
 
-async function turns(count: number): Promise<void> {
-  for (let left = count; left > 0; left -= 1) await turn();
+async function ticks(count: number): Promise<void> {
+  for (let left = count; left > 0; left -= 1) await tick();
 }
 
 async function history(seed: number): Promise<void> {
@@ -286,7 +286,7 @@ async function history(seed: number): Promise<void> {
     };
     const acts: Partial<Record<Action, () => unknown>> = {
       deliver: engine.deliver.bind(engine),
-      wait: () => turns(below(12)),
+      wait: () => ticks(below(12)),
       trouble: () => (engine.failuresOfTen = engine.failuresOfTen > 0 ? 0 : 4),
       policy: host.add.bind(host, policy, below(6), 0),
       'policy that is unavailable': host.add.bind(host, policy, below(6), 1 + below(4)),

@@ -118,7 +118,7 @@ test('limits the write rate in a flood of events, and counts the events that are
   const { journal, send } = start(bounds);
   const attributes = { big: 'x'.repeat(1000) };
   const began = performance.now();
-  for (let turn = 0; turn < 30; turn++) {
+  for (let round = 0; round < 30; round++) {
     send(...events(10).map((one) => ({ ...one, attributes })));
     await new Promise((resolve) => setTimeout(resolve, 10));
   }

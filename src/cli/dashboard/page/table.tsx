@@ -50,7 +50,7 @@ export function Table<Row>({ things, rows, columns, keyOf, empty }: TableProps<R
       {(rows.length >= SEARCH_FROM_ROWS || search !== '') && (
         <div class="tools">
           <input type="search" aria-label={label} placeholder={label} value={search} onInput={onInput} />
-          <Pages page={page} rows={found.length} turnTo={setPage} />
+          <Pages page={page} rows={found.length} goTo={setPage} />
         </div>
       )}
       <table aria-label={things}>
@@ -116,29 +116,21 @@ function Head({ titles, order, sortBy }: HeadProps): VNode {
   );
 }
 
-function Pages({
-  page,
-  rows,
-  turnTo,
-}: {
-  page: number;
-  rows: number;
-  turnTo: (page: number) => void;
-}): VNode {
+function Pages({ page, rows, goTo }: { page: number; rows: number; goTo: (page: number) => void }): VNode {
   if (rows <= PAGE_ROWS) return <span class="muted">{rows} found</span>;
   const last = Math.min(rows, (page + 1) * PAGE_ROWS);
-  const turnBy = (step: number) => () => {
-    turnTo(page + step);
+  const moveBy = (step: number) => () => {
+    goTo(page + step);
   };
   return (
     <span class="buttons">
       <span class="muted">
         {page * PAGE_ROWS + 1} to {last} of {rows}
       </span>
-      <button disabled={page === 0} onClick={turnBy(-1)}>
+      <button disabled={page === 0} onClick={moveBy(-1)}>
         Previous
       </button>
-      <button disabled={last === rows} onClick={turnBy(1)}>
+      <button disabled={last === rows} onClick={moveBy(1)}>
         Next
       </button>
     </span>

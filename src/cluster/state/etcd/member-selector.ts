@@ -6,7 +6,7 @@
  * - Members that serve requests come first. Members that reject requests, for example during an election, are second. Members
  *   that are late with an answer are third, not last, because this process may have been too busy to read the answer. Members
  *   whose last call failed without an answer are last, because a call to a host without power takes until its deadline. Within
- *   each of the last two groups, the members take turns.
+ *   each of the last two groups, the order is round-robin.
  * - Connections are closed only if a call fails without an answer, and only once for all calls in progress. etcd3 would close
  *   them after every failed call, even if a member only reports that it has no leader. Then all other calls to that member
  *   would fail too, and a hundred of them would each open a new TLS connection.
@@ -58,7 +58,7 @@ const NO_ANSWER_STATUS = /^(?:\w+: )?(?:1|4|13|14) [A-Z_]+:/;
  * Makes etcd3 try the next member, without closing any connection. The text imitates gRPC's for a call that was never sent, so that
  * errors.ts allows a retry.
  */
-class NotItsTurn extends Error {
+class NotNextError extends Error {
   constructor() {
     super('Failed to connect: another member is tried first');
   }
@@ -92,7 +92,7 @@ export class MemberSelector {
   }
 
   /**
-   * Returns the policy that lets a call through if it is this member's turn, and records the result.
+   * Returns the policy that lets a call through if this member is next, and records the result.
    * @param endpoint one of those given to `use`
    */
   policy(endpoint: string): HostPolicy {
@@ -104,7 +104,7 @@ export class MemberSelector {
   }
 
   async #execute<T>(member: MemberHealth, call: () => Promise<T>): Promise<T> {
-    if (!this.#isNext(member)) throw new NotItsTurn();
+    if (!this.#isNext(member)) throw new NotNextError();
     const callNumber = this.#nextNumber();
     const { waitingSince } = member;
     member.lastCall = callNumber;
@@ -122,7 +122,7 @@ export class MemberSelector {
     }
   }
 
-  /** True if no other member ranks better. Members that are late or silent take turns, so that each can prove that it is back. */
+  /** True if no other member ranks better. Members that are late or silent are tried round-robin, so that each can prove that it is back. */
   #isNext(member: MemberHealth): boolean {
     const members = [...this.#members.values()];
     const best = Math.min(...members.map((one) => this.#rank(one)));

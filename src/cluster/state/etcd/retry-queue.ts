@@ -4,13 +4,13 @@
  */
 import type { Budget } from '../budget.js';
 
-const TURN_MS = 150;
+const INTERVAL_MS = 150;
 
-/** Lets one retry pass every TURN_MS, and all of them once etcd serves a call. */
+/** Lets one retry pass every INTERVAL_MS, and all of them once etcd serves a call. */
 export class RetryQueue {
-  /** In the order of their arrival. */
+  /** The oldest is first. */
   readonly #waiting = new Set<() => void>();
-  #turn: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
 
   /** Returns when the caller may try again, or when its budget is spent. */
   async wait(budget: Budget): Promise<void> {
@@ -19,25 +19,25 @@ export class RetryQueue {
       resolve(null);
     };
     this.#waiting.add(pass);
-    if (this.#turn === undefined) this.#passNext();
+    if (this.#timer === undefined) this.#passNext();
     await budget.race(promise, Infinity).catch(() => undefined);
     this.#waiting.delete(pass);
   }
 
   /** Call it after each call that etcd has served. */
   passAll(): void {
-    clearTimeout(this.#turn);
-    this.#turn = undefined;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
     for (const pass of this.#waiting) pass();
   }
 
   #passNext(): void {
     const [pass] = this.#waiting;
-    this.#turn = undefined;
+    this.#timer = undefined;
     if (pass === undefined) return;
     pass();
-    this.#turn = setTimeout(() => {
+    this.#timer = setTimeout(() => {
       this.#passNext();
-    }, TURN_MS);
+    }, INTERVAL_MS);
   }
 }

@@ -7,7 +7,7 @@
  * Leases need no keepalive: a lease that this process has granted or taken over lives until it is revoked. The lease of an
  * earlier process lives for another TTL, counted from the moment when the database is opened, so that somebody can take it over.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { createBudget } from '../budget.js';
@@ -161,7 +161,7 @@ export class SqliteState implements State {
   }
 
   async #read<T>(ctx: Ctx, look: (tables: Tables) => T): Promise<T> {
-    await nextTurn();
+    await yieldToEventLoop();
     rejectIfOver(ctx);
     try {
       return look(this.#tables());

@@ -32,14 +32,14 @@ export function createMoveMarks(pools: RbdPools, exports: Pick<ImageExports, 'aw
       await pool.rename(moved, imageOf(volumeId));
     },
     delete: async ({ pool, volumeId }) => pools.open(pool).remove(imageOf(volumeId, 'moved')),
-    async noteArrival({ pool: name, volumeId }, { node, generation }) {
+    async noteCutover({ pool: name, volumeId }, { node, generation }) {
       const pool = pools.open(name);
       const image = imageOf(volumeId);
       await pool.dropDeadWriter(image);
-      await pool.setState(image, { ...(await pool.stateOf(image)), arrival: { node, generation } });
+      await pool.setState(image, { ...(await pool.stateOf(image)), cutover: { node, generation } });
     },
-    async readArrival({ pool, volumeId }) {
-      return (await unlessAbsent(pools.open(pool).stateOf(imageOf(volumeId))))?.arrival ?? null;
+    async readCutover({ pool, volumeId }) {
+      return (await unlessAbsent(pools.open(pool).stateOf(imageOf(volumeId))))?.cutover ?? null;
     },
   };
 }

@@ -30,7 +30,7 @@ const USAGE = { timeoutMs: 10_000 };
 /** A change that takes longer may wait for space. */
 const SLOW_MS = 3000;
 
-const arrivalShape = z.object({ node: z.string(), generation: z.int() });
+const cutoverShape = z.object({ node: z.string(), generation: z.int() });
 
 const stateShape = z.object({
   generation: z.int().default(1),
@@ -38,8 +38,8 @@ const stateShape = z.object({
   isComplete: z.boolean().optional(),
   /** These count only while the name of the image says that it is deleted, or has moved. */
   label: z.string().optional(),
-  successor: arrivalShape.extend({ pool: z.string() }).optional(),
-  arrival: arrivalShape.optional(),
+  successor: cutoverShape.extend({ pool: z.string() }).optional(),
+  cutover: cutoverShape.optional(),
 });
 
 /** What the plugin keeps in the metadata of an image. */

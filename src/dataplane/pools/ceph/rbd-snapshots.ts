@@ -41,7 +41,7 @@ export class RbdSnapshots implements Snapshots {
   /** The tags of the captures, by `keyOf`. */
   readonly #captures = new Map<string, string>();
   /** By volume ID. Between hosts, the reservation of the volume does the same. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** By volume ID: what the rollbacks that this host has prepared will write. */
   readonly #prepared = new Map<string, { readonly disk: string; readonly bytes: number }>();
 
@@ -85,7 +85,7 @@ export class RbdSnapshots implements Snapshots {
   }
 
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
-    return this.#turns.run(replica.volumeId, ctx.signal, async () => {
+    return this.#locks.run(replica.volumeId, ctx.signal, async () => {
       const pool = this.#parts.pools.open(replica.pool, ctx);
       const image = imageOf(replica.volumeId);
       await verify(pool, replica);
@@ -186,7 +186,7 @@ export class RbdSnapshots implements Snapshots {
   }
 
   rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
-    return this.#turns.run(replica.volumeId, ctx.signal, () =>
+    return this.#locks.run(replica.volumeId, ctx.signal, () =>
       rollBack(this.#parts.pools.open(replica.pool, ctx), replica, rollback).finally(() =>
         this.#prepared.delete(replica.volumeId),
       ),

@@ -1,5 +1,5 @@
 /**
- * The transfers of the RBD store. One incoming image gets the data of each snapshot in turn, and is snapshotted; then it gets the live
+ * The transfers of the RBD store. One incoming image gets the data of one snapshot after the other, and is snapshotted; then it gets the live
  * data. So only their differences travel and take space.
  */
 import type { Duplex } from 'node:stream';
@@ -44,7 +44,7 @@ const NEVER = new AbortController().signal;
 export class RbdTransfers implements Transfers {
   readonly #parts: TransferParts;
   /** By volume ID. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(parts: TransferParts) {
     this.#parts = parts;
@@ -95,7 +95,7 @@ export class RbdTransfers implements Transfers {
 
   receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
     const { pools } = this.#parts;
-    return this.#turns.run(destination.volumeId, ctx.signal, async () => {
+    return this.#locks.run(destination.volumeId, ctx.signal, async () => {
       rejectThick(destination);
       await pools.requireSpace(destination.pool);
       const stop = new AbortController();
@@ -122,7 +122,7 @@ export class RbdTransfers implements Transfers {
   }
 
   adopt(ctx: Ctx, { pool: name, volumeId }: ReplicaKey): Promise<void> {
-    return this.#turns.run(volumeId, ctx.signal, async () => {
+    return this.#locks.run(volumeId, ctx.signal, async () => {
       const pool = this.#parts.pools.open(name, ctx);
       const incoming = imageOf(volumeId, 'incoming');
       const kinds = new Set((await pool.images(volumeId)).map(({ kind }) => kind));
@@ -137,7 +137,7 @@ export class RbdTransfers implements Transfers {
   }
 
   discard({ pool, volumeId }: ReplicaKey): Promise<void> {
-    return this.#turns.run(volumeId, NEVER, () =>
+    return this.#locks.run(volumeId, NEVER, () =>
       this.#parts.pools.open(pool).remove(imageOf(volumeId, 'incoming')),
     );
   }

@@ -41,7 +41,7 @@ const NEVER = new AbortController().signal;
 export class FileClaims implements Claims {
   readonly #options: FileClaimsOptions;
   /** By pool and volume: an earlier count must not replace a later one. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(options: FileClaimsOptions) {
     this.#options = options;
@@ -79,7 +79,7 @@ export class FileClaims implements Claims {
 
   #count({ type, ledger }: OpenPool, replica: ReplicaKey): Promise<BlockCounts> {
     const { pool, volumeId } = replica;
-    return this.#turns.run(`${pool}/${volumeId}`, NEVER, async () => {
+    return this.#locks.run(`${pool}/${volumeId}`, NEVER, async () => {
       const record = ledger.beginCount(volumeId);
       const counts = await this.#readCounts(replica, type);
       const sharedBytes = (await this.#isCounted(replica)) ? counts.sharedBytes : 0;

@@ -72,7 +72,7 @@ export class FileSnapshots implements Snapshots {
   /** By the directory that the snapshot will have. */
   readonly #captures = new StagedItems<Capture>();
   /** One change of the snapshots of a volume at a time. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** By the directory of a snapshot. An exchange waits for clones: they would copy what containers write afterwards. */
   readonly #readers = new KeyedMutex();
   /** IDs of the volumes that have no remains of a rollback, as far as this process knows. */
@@ -145,7 +145,7 @@ export class FileSnapshots implements Snapshots {
 
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
     const { paths } = this.#parts;
-    return this.#turns.run(replica.volumeId, ctx.signal, async () => {
+    return this.#locks.run(replica.volumeId, ctx.signal, async () => {
       const capture = this.#captures.take(directoryOf(paths, replica, label.name));
       await using stagingDirectory = capture?.stagingDirectory;
       await verify(paths, replica);
@@ -208,12 +208,12 @@ export class FileSnapshots implements Snapshots {
   async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {
     const { paths, staging } = this.#parts;
     await requireDisk(paths, replica.pool);
-    const remains = await this.#turns.run(replica.volumeId, ctx.signal, () => withdraw(paths, replica, name));
+    const remains = await this.#locks.run(replica.volumeId, ctx.signal, () => withdraw(paths, replica, name));
     await staging.erase(replica.pool, remains);
   }
 
   exchangeClaim(ctx: Ctx, replica: Replica, name: string): Promise<number | null> {
-    return this.#turns.run(replica.volumeId, ctx.signal, () => exchangeClaim(this.#parts, replica, name));
+    return this.#locks.run(replica.volumeId, ctx.signal, () => exchangeClaim(this.#parts, replica, name));
   }
 
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
@@ -223,7 +223,7 @@ export class FileSnapshots implements Snapshots {
   }
 
   async wipe(ctx: Ctx, replica: Replica): Promise<void> {
-    await this.#turns.run(replica.volumeId, ctx.signal, () => wipe(ctx, this.#parts, replica));
+    await this.#locks.run(replica.volumeId, ctx.signal, () => wipe(ctx, this.#parts, replica));
     await this.#claims.count(replica);
   }
 
@@ -236,7 +236,7 @@ export class FileSnapshots implements Snapshots {
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);
     const work = () =>
-      this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
+      this.#locks.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
     const generation = await (rollback.kept.exchangedWith === undefined
       ? work()
       : this.#readers.run(directoryOf(this.#parts.paths, replica, rollback.name), ctx.signal, work));
@@ -247,7 +247,7 @@ export class FileSnapshots implements Snapshots {
 
   async clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
     const work = () =>
-      this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
+      this.#locks.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
     await this.#readers.run(directoryOf(this.#parts.paths, source.origin, source.name), ctx.signal, work);
   }
 
@@ -260,7 +260,7 @@ export class FileSnapshots implements Snapshots {
     const tidy = async () => {
       // What is below the mountpoint of a missing disk says nothing about the pool.
       await requireDisk(paths, pool);
-      await this.#turns.run(volumeId, ctx.signal, () => dropPendingRollbacks(paths, replica));
+      await this.#locks.run(volumeId, ctx.signal, () => dropPendingRollbacks(paths, replica));
       await staging.sweep(pool);
     };
     await tidy().catch((err: unknown) => {

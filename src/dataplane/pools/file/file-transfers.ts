@@ -56,7 +56,7 @@ const NEVER = new AbortController().signal;
 export class FileTransfers implements Transfers {
   readonly #parts: TransferParts;
   /** By pool and volume. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(parts: TransferParts) {
     this.#parts = parts;
@@ -110,21 +110,21 @@ export class FileTransfers implements Transfers {
   }
 
   receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
-    return this.#inTurn(destination, ctx.signal, async () => {
+    return this.#withLock(destination, ctx.signal, async () => {
       await rejectPoolInMemory(this.#parts.paths, destination.pool);
       return new Reception(ctx, this.#parts, destination, pass).run();
     });
   }
 
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void> {
-    return this.#inTurn(destination, ctx.signal, async () => {
+    return this.#withLock(destination, ctx.signal, async () => {
       await new IncomingFiles(this.#parts.paths, destination).adopt(this.#parts.staging);
       await this.#parts.claims.count(destination);
     });
   }
 
   discard(destination: ReplicaKey): Promise<void> {
-    return this.#inTurn(destination, NEVER, () =>
+    return this.#withLock(destination, NEVER, () =>
       new IncomingFiles(this.#parts.paths, destination).discard(),
     );
   }
@@ -140,8 +140,8 @@ export class FileTransfers implements Transfers {
     return found;
   }
 
-  #inTurn<T>({ pool, volumeId }: ReplicaKey, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
-    return this.#turns.run(`${pool}/${volumeId}`, signal, async () => {
+  #withLock<T>({ pool, volumeId }: ReplicaKey, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+    return this.#locks.run(`${pool}/${volumeId}`, signal, async () => {
       await requireDisk(this.#parts.paths, pool);
       return work();
     });

@@ -10,7 +10,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
-import { type Arrival, movedAway, type MovedReplica, type MoveMarks } from '../move-marks.js';
+import { type Cutover, movedAway, type MovedReplica, type MoveMarks } from '../move-marks.js';
 import type { Replica, ReplicaKey } from '../replica.js';
 import type { FileClaims } from './claims.js';
 import { readNumber } from './generation.js';
@@ -21,10 +21,10 @@ import { onPool, poolError, readFromPool } from './pool-directory.js';
 import { eraseSnapshots } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
 
-const ARRIVAL_FILE = 'arrival.json';
-const MAX_ARRIVAL_BYTES = 1024;
+const CUTOVER_FILE = 'cutover.json';
+const MAX_CUTOVER_BYTES = 1024;
 
-const arrivalShape = z.object({ node: z.string(), generation: z.int().positive() });
+const cutoverShape = z.object({ node: z.string(), generation: z.int().positive() });
 
 /** Creates the marks for the pools of this host. */
 export function createMoveMarks(
@@ -57,11 +57,11 @@ export function createMoveMarks(
       await deleteMoved(paths, replica, staging);
       await claims.drop(replica);
     },
-    noteArrival: (replica, { node, generation }) =>
+    noteCutover: (replica, { node, generation }) =>
       changePool(paths, replica.pool, () =>
-        writeFileAtomic(arrivalFile(paths, replica), JSON.stringify({ node, generation })),
+        writeFileAtomic(cutoverFile(paths, replica), JSON.stringify({ node, generation })),
       ),
-    readArrival: (replica) => readArrival(paths, replica),
+    readCutover: (replica) => readCutover(paths, replica),
   };
 }
 
@@ -113,15 +113,15 @@ async function unmark(paths: PoolPaths, replica: Replica): Promise<void> {
   });
 }
 
-function arrivalFile(paths: HostPaths, replica: ReplicaKey): string {
-  return paths.view(path.join(backingDirectory(paths, replica), ARRIVAL_FILE));
+function cutoverFile(paths: HostPaths, replica: ReplicaKey): string {
+  return paths.view(path.join(backingDirectory(paths, replica), CUTOVER_FILE));
 }
 
-async function readArrival(paths: HostPaths, replica: ReplicaKey): Promise<Arrival | null> {
+async function readCutover(paths: HostPaths, replica: ReplicaKey): Promise<Cutover | null> {
   const text = await onPool(replica.pool, () =>
-    readUntrusted(arrivalFile(paths, replica), MAX_ARRIVAL_BYTES),
+    readUntrusted(cutoverFile(paths, replica), MAX_CUTOVER_BYTES),
   );
-  return attempt(() => arrivalShape.parse(JSON.parse(text?.toString() ?? ''))) ?? null;
+  return attempt(() => cutoverShape.parse(JSON.parse(text?.toString() ?? ''))) ?? null;
 }
 
 async function renameDurably(paths: HostPaths, from: string, to: string): Promise<void> {

@@ -45,10 +45,10 @@ export const GUARD_BYTES = 4096;
  */
 export function createGuards(mounter: Pick<Mounter, 'guard'>) {
   const guards = new Map<string, { readonly identity: string; readonly handle: FileHandle }>();
-  const turns = new KeyedMutex();
+  const locks = new KeyedMutex();
   type Find = () => Promise<{ readonly file: string; readonly identity: string } | null>;
   return (ctx: Ctx, volume: string, find: Find): Promise<void> =>
-    turns.run(volume, ctx.signal, async () => {
+    locks.run(volume, ctx.signal, async () => {
       const [wanted, present] = [await find(), guards.get(volume)];
       if (wanted?.identity === present?.identity) return;
       guards.delete(volume);

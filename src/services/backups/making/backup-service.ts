@@ -56,7 +56,7 @@ const projectRoute: RequestRoute<string, FoundProject> = {
 export class BackupService {
   readonly #deps: MakingDeps;
   readonly #kind: OperationKind<BackupParameters>;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(life: Ctx, deps: MakingDeps, kind: OperationKind<BackupParameters>) {
     this.#deps = deps;
@@ -88,7 +88,7 @@ export class BackupService {
       allowsMissingFiles,
       project: type === 'project' ? name : undefined,
     };
-    return this.#turns.run(name, ctx.signal, async () => {
+    return this.#locks.run(name, ctx.signal, async () => {
       const running = await this.#findRunning(ctx, request, repository);
       return (
         running ?? this.#deps.operations.begin(ctx, this.#kind, { subject: name, volumes, node, parameters })

@@ -20,7 +20,7 @@ type Running = RunningOperation<BackupParameters>;
 const common = {
   parameters: backupParameters,
   isForAnyHost: true,
-  waitsItsTurn: true,
+  queuesWhenBusy: true,
   reservesItself: true,
   endsWithItsHost: true,
 };
@@ -126,7 +126,7 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
     repository,
     expired.map(({ id }) => id),
   );
-  if (!(await takeTurnToPrune(ctx, deps, repository))) return true;
+  if (!(await claimDailyPrune(ctx, deps, repository))) return true;
   await restic.prune(ctx, repository).catch(async (reason: unknown) => {
     // Otherwise the next runs would skip the prune, and take that for a success.
     if (!hasProblem(reason, 'append-only'))
@@ -162,7 +162,7 @@ async function scheduledVolumes(
 }
 
 /** All backups wait for a prune, so the cluster begins only one a day. */
-async function takeTurnToPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
+async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
   const [key, now] = [keys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
   const last = entry && new Date(codecs.prune.decode(key, entry.value).at);

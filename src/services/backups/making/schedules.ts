@@ -62,7 +62,7 @@ const beginRoute: RequestRoute<DueBackup, string> = {
 /** Each run may stop containers or hold their writes, so the pauses grow. */
 const RETRY = { minMs: 15 * 60_000, maxMs: 4 * 3_600_000 };
 /** A long upload must not delay all other volumes. */
-const TURN_MS = 30 * 60_000;
+const MAX_WAIT_MS = 30 * 60_000;
 
 /** Follows the backup schedules. */
 export class BackupSchedules {
@@ -72,7 +72,7 @@ export class BackupSchedules {
   readonly #failures = new Map<string, Failures>();
   readonly #busy = new Set<string>();
   /** The hosts that store the volumes of one project ask at the same time. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   constructor(deps: MakingDeps, kind: OperationKind<BackupParameters>) {
     this.#deps = deps;
@@ -82,7 +82,7 @@ export class BackupSchedules {
   /** Begins the backups that hosts find due, until the signal aborts. */
   serve(life: Ctx): void {
     this.#deps.link.serveRequest(life, beginRoute, (ctx, { input }) =>
-      this.#turns.run('', ctx.signal, async () => (await this.#begin(ctx, input)).id),
+      this.#locks.run('', ctx.signal, async () => (await this.#begin(ctx, input)).id),
     );
   }
 
@@ -94,18 +94,18 @@ export class BackupSchedules {
     const ids = new Set(own.map(({ id }) => id));
     for (const id of this.#failures.keys()) if (!ids.has(id)) this.#failures.delete(id);
     for (const { name } of own) {
-      // The volume may have changed, or have got its backup, while earlier ones had their turn.
+      // The volume may have changed, or have got its backup, while earlier ones were backed up.
       const volume = records.readableVolume(name);
-      if (!volume || !isControlledBy(volume, node) || !this.#hasTurn(volume)) continue;
-      const turn = new AbortController();
+      if (!volume || !isControlledBy(volume, node) || !this.#shouldStart(volume)) continue;
+      const finished = new AbortController();
       void this.#backUp(ctx, volume).finally(() => {
-        turn.abort();
+        finished.abort();
       });
-      await sleep(TURN_MS, turn.signal);
+      await sleep(MAX_WAIT_MS, finished.signal);
     }
   }
 
-  #hasTurn(volume: VolumeRecord): boolean {
+  #shouldStart(volume: VolumeRecord): boolean {
     if (this.#busy.has(volume.id) || !this.#mayBeDue(volume, new Date())) return false;
     return performance.now() >= (this.#failuresOf(volume)?.retryAtMs ?? 0);
   }
@@ -124,7 +124,7 @@ export class BackupSchedules {
     this.#busy.add(volume.id);
     try {
       const { state, volumes } = await operations.awaitEnd(ctx, await this.#ask(ctx, volume), (now) => {
-        if (this.#isThere(now.node)) return;
+        if (this.#isAvailable(now.node)) return;
         const text = `host ${records.nodeName(now.node)} became unavailable during the backup: bring it back`;
         throw new AppError('unavailable', text);
       });
@@ -159,11 +159,13 @@ export class BackupSchedules {
     const isAlone = (this.#failuresOf(volume)?.count ?? 0) > 1;
     const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
     const user = volume.lastUse?.node ?? node;
-    return link.request(ctx, this.#isThere(user) ? user : node, beginRoute, due).catch((reason: unknown) => {
-      // A backup without the files of its project is better than none.
-      if (!hasCode(reason, 'unavailable')) throw reason;
-      return link.request(ctx, node, beginRoute, due);
-    });
+    return link
+      .request(ctx, this.#isAvailable(user) ? user : node, beginRoute, due)
+      .catch((reason: unknown) => {
+        // A backup without the files of its project is better than none.
+        if (!hasCode(reason, 'unavailable')) throw reason;
+        return link.request(ctx, node, beginRoute, due);
+      });
   }
 
   async #begin(ctx: Ctx, { dueAt, isAlone, maxHoldMs, volume: key }: DueBackup): Promise<OperationRecord> {
@@ -172,7 +174,7 @@ export class BackupSchedules {
       (one) =>
         one.state === 'running' &&
         one.kind === this.#kind.name &&
-        this.#isThere(one.node) &&
+        this.#isAvailable(one.node) &&
         one.volumes.some(({ id }) => id === key.id),
     );
     if (running) return running;
@@ -182,7 +184,9 @@ export class BackupSchedules {
     const project = await projectOfVolume(ctx, this.#deps, key.name);
     const others = isAlone
       ? []
-      : (project?.volumes ?? []).filter((name) => this.#goesAlong(name, repository, new Date(dueAt)));
+      : (project?.volumes ?? []).filter((name) =>
+          this.#joinsProjectBackup(name, repository, new Date(dueAt)),
+        );
     return operations.begin(ctx, this.#kind, {
       subject: project?.name ?? key.name,
       volumes: [...new Set([key.name, ...others])],
@@ -192,15 +196,15 @@ export class BackupSchedules {
   }
 
   /** A plugin that restarts counts, because it goes on with its operations. */
-  #isThere(node: string): boolean {
+  #isAvailable(node: string): boolean {
     const { liveness, node: self, records } = this.#deps;
     return node === self || (records.isOfCluster(node) && !isUnavailable(liveness, node));
   }
 
-  #goesAlong(name: string, repository: Repository, now: Date): boolean {
+  #joinsProjectBackup(name: string, repository: Repository, now: Date): boolean {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || this.#repositoryOf(this.#planOf(volume))?.id !== repository.id) return false;
-    // Its own host may have a clock that is ahead. The two hosts would then take turns for ever.
+    // Its own host may have a clock that is ahead. The two hosts would then alternate for ever.
     const isAhead = Date.parse(volume.scheduledBackup?.at ?? '') > now.getTime();
     return !isAhead && this.#mayBeDue(volume, now);
   }

@@ -17,7 +17,7 @@ const NEVER = new AbortController().signal;
 export class AllowedRepositories {
   readonly #file: string;
   readonly #allowsAll: boolean;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
 
   /**
    * @param file has one URL on each line. Users may edit it
@@ -33,7 +33,7 @@ export class AllowedRepositories {
    * @param urls of the repositories that are known to come from root on this host
    */
   initialize(urls: readonly string[]): Promise<void> {
-    return this.#turns.run('', NEVER, async () => {
+    return this.#locks.run('', NEVER, async () => {
       if (await exists(this.#file)) return;
       await writeFileAtomic(this.#file, urls.map((url) => `${lineOf(url)}\n`).join(''));
     });
@@ -42,7 +42,7 @@ export class AllowedRepositories {
   /** Call it only with a URL from the admin socket, never with one from a record. */
   async allow(url: string): Promise<void> {
     const line = lineOf(url);
-    await this.#turns.run('', NEVER, async () => {
+    await this.#locks.run('', NEVER, async () => {
       const allowed = await this.#read();
       if (allowed.includes(line)) return;
       await writeFileAtomic(this.#file, `${[...allowed, line].join('\n')}\n`);
@@ -79,7 +79,7 @@ export class AllowedRepositories {
   }
 
   async #isAllowed(url: string): Promise<boolean> {
-    return this.#allowsAll || (await this.#turns.run('', NEVER, () => this.#read())).includes(lineOf(url));
+    return this.#allowsAll || (await this.#locks.run('', NEVER, () => this.#read())).includes(lineOf(url));
   }
 
   async #read(): Promise<string[]> {

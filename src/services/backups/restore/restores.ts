@@ -94,7 +94,7 @@ export class Restores implements RestoreRequests {
       return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
     };
     const backups = await restic.list(ctx, repository);
-    const elsewhere = await this.#lookElsewhere(ctx, request, repository, backups);
+    const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, backups);
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
       throw new AppError('conflict', elsewhere.problems.join('\n'));
     const isCurrent = (backup: Backup) =>
@@ -206,7 +206,7 @@ export class Restores implements RestoreRequests {
   }
 
   /** After a change of `backup-repo`, the former repository keeps stale backups for ever. */
-  async #lookElsewhere(
+  async #searchOtherRepositories(
     ctx: Ctx,
     request: RestoreRequest,
     used: Repository,
@@ -268,7 +268,7 @@ export class Restores implements RestoreRequests {
     return { backup, target, action: 'replace' };
   }
 
-  /** A second operation must not wait its turn: it would replace what containers write after the first. */
+  /** A second operation must not be queued: it would replace what containers write after the first. */
   #findRunning({ operations, request }: Planning, backup: Backup, target: string): string | undefined {
     const running = operations.find(
       ({ kind, node, subject, state }) =>

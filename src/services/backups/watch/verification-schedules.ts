@@ -37,7 +37,7 @@ export class VerificationSchedules {
     const { records } = this.#deps;
     if (!records.current || isDuplicateNode(this.#deps)) return;
     for (const { name } of records.volumes().filter(({ backups }) => backups?.last !== undefined)) {
-      // The record may have changed while earlier volumes had their turn.
+      // The record may have changed while earlier volumes were handled.
       const volume = records.readableVolume(name);
       try {
         if (volume !== null && this.#isDue(volume)) await this.#verify(ctx, volume);

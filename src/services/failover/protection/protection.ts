@@ -7,7 +7,7 @@
  * - A dead disk ends containers, and hides files and images. So what this host observes counts only if its disks work afterwards. The
  *   exception is a new container, whose data the older bundle may not understand.
  * - Only the chosen standby gets the bundle.
- * - A record with an arrival belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
+ * - While a record has `takeover`, it belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
@@ -139,7 +139,7 @@ export class Protection {
     const isConcerned = presence !== null || this.#isAboutThisHost(before);
     const record = isConcerned ? await this.#write(name, presence, before) : null;
     this.#follow(name, isProtectable(record, deps.node) ? observed : null);
-    return pauseAfter(before?.node === deps.node ? before.arrival : undefined, presence);
+    return pauseAfter(before?.node === deps.node ? before.takeover : undefined, presence);
   }
 
   async #write(
@@ -150,7 +150,7 @@ export class Protection {
     const { failovers, isSettled, node, records } = this.#deps;
     const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
     const change = (record: FailoverRecord | null) =>
-      before?.arrival || !isSettled(name) ? record : withPresence(record, presence, writer);
+      before?.takeover || !isSettled(name) ? record : withPresence(record, presence, writer);
     const record = await failovers.change(this.#ctx, name, change, {
       // The cache of a host that was cut off does not show yet that it has lost the project.
       if: [{ key: keys.projectEviction(node, name), absent: true }],
@@ -265,14 +265,14 @@ async function presenceNow(
   return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
 }
 
-/** @param arrival of a takeover on this host */
-function pauseAfter(arrival: FailoverRecord['arrival'], presence: Presence | null): number | null {
-  if (arrival) return arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
+/** @param takeover of this host */
+function pauseAfter(takeover: FailoverRecord['takeover'], presence: Presence | null): number | null {
+  if (takeover) return takeover.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
   return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
 }
 
 function isProtectable(record: FailoverRecord | null, node: string): boolean {
-  return record?.node === node && !record.arrival && record.running.length > 0;
+  return record?.node === node && !record.takeover && record.running.length > 0;
 }
 
 /** Returns the names of the records to which a container may belong: its label of Compose can come from its image. */

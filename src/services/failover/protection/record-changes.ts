@@ -47,7 +47,7 @@ export function withPresence(
   const { node } = writer;
   const running = presence && presence.running.length > 0 ? presence : null;
   if (record === null) return running && begun(running, node, 0);
-  if (record.arrival) return record;
+  if (record.takeover) return record;
   if (record.node === node) return presence && updated(record, presence);
   if (running && isAbandoned(record, writer)) return begun(running, node, record.number);
   return withNamesake(record, node, running !== null);
@@ -98,7 +98,7 @@ export function withCover(
   cover: Cover,
   node: string,
 ): FailoverRecord | null {
-  if (record?.node !== node || record.arrival) return record;
+  if (record?.node !== node || record.takeover) return record;
   if (!describes(record, presence)) return record;
   return unlessEqual(record, { ...record, ...cover });
 }

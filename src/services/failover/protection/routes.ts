@@ -50,7 +50,7 @@ const needsShape = z.object({
   paths: z.array(pathNeed).readonly(),
   /** The paths of all files in the bundle. */
   copies: texts,
-  /** Of all projects that would arrive together with this one. */
+  /** Of all projects that would fail over together with this one. */
   memoryBytes: z.number(),
 });
 /** What a project needs of a host. Each candidate gets it, so it has nothing of the configuration of the containers. */

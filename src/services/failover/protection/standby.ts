@@ -32,7 +32,7 @@ export class Standby {
   readonly #deps: ProtectionDeps;
   #tidying: Rounds | null = null;
   /** Two checks at once would find each other's test of a port. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   /** Version -> until when its bundle stays, although no record has named it yet. */
   readonly #unnamed = new Map<string, number>();
   readonly #expected = new Map<string, Expected>();
@@ -45,13 +45,13 @@ export class Standby {
   serve(ctx: Ctx): void {
     const deps = this.#deps;
     this.#tidying = new Rounds(ctx, 'delete what this host has kept as a standby', () =>
-      this.#turns.run('bundles', ctx.signal, () => this.#tidy(ctx)),
+      this.#locks.run('bundles', ctx.signal, () => this.#tidy(ctx)),
     );
     deps.link.serveRequest(ctx, checkRoute, (caller, { input }) => this.#check(caller, input));
     deps.link.serveStream(ctx, bundleRoute, async (caller, { body }) => {
       requireSharedEngine(deps);
       const json = await text(body);
-      await this.#turns.run('bundles', caller.signal, () => this.#receive(caller, json));
+      await this.#locks.run('bundles', caller.signal, () => this.#receive(caller, json));
       return Readable.from([]);
     });
     deps.failovers.onChange(() => {
@@ -71,7 +71,7 @@ export class Standby {
 
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
     const { name, images, copies } = needs;
-    const obstacles = await this.#turns.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
+    const obstacles = await this.#locks.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
     const isInconclusive = obstacles.length === 0;
     for (const pool of isInconclusive ? needs.cephPools : [])
       if (!(await this.#deps.reachesPool(ctx, pool)))
@@ -131,7 +131,7 @@ export class Standby {
       isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
     if (!isComplete)
       await failovers.change(ctx, key.name, (now) =>
-        now?.standby === node && now.version === key.version && !now.arrival
+        now?.standby === node && now.version === key.version && !now.takeover
           ? { ...now, version: null }
           : now,
       );
@@ -149,7 +149,7 @@ export class Standby {
   async #isNeeded(ctx: Ctx, { name, version }: BundleKey): Promise<boolean> {
     const { failovers, node } = this.#deps;
     const isNamedBy = (record: FailoverRecord | null) =>
-      record?.version === version && (record.arrival ? record.node : record.standby) === node;
+      record?.version === version && (record.takeover ? record.node : record.standby) === node;
     // The cache can be behind, so only shared state can condemn a bundle.
     const record = isNamedBy(failovers.get(name)) ? failovers.get(name) : await failovers.fetch(ctx, name);
     if (record && !isNamedBy(record) && (this.#unnamed.get(version) ?? 0) > performance.now()) return true;

@@ -31,13 +31,13 @@ export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boole
   return (isLost || isOffered(record)) && areMountable(deps, record);
 }
 
-function isOffered({ arrival }: FailoverRecord): boolean {
-  return arrival?.mayReturn === true;
+function isOffered({ takeover }: FailoverRecord): boolean {
+  return takeover?.mayReturn === true;
 }
 
 /** Returns the host that takes over if the host of the project is lost. */
-export function successorOf({ arrival, running, standby, version }: FailoverRecord): string | null {
-  return version === null || running.length === 0 ? null : (arrival?.from ?? standby);
+export function successorOf({ takeover, running, standby, version }: FailoverRecord): string | null {
+  return version === null || running.length === 0 ? null : (takeover?.from ?? standby);
 }
 
 /** Without its volumes, the project cannot run on the standby either. Its host may return before they do. */
@@ -110,7 +110,7 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
     standby: null,
     problems: [],
     number: record.number + 1,
-    arrival: { from: record.node, state: 'starting', isFinal: isFinal || record.arrival !== undefined },
+    takeover: { from: record.node, state: 'starting', isFinal: isFinal || record.takeover !== undefined },
   };
 }
 

@@ -74,7 +74,7 @@ export class Handovers {
   }
 
   #canMove(record: FailoverRecord): boolean {
-    return !record.arrival && receiverOf(this.#deps, record) !== null;
+    return !record.takeover && receiverOf(this.#deps, record) !== null;
   }
 
   #poolsOf(record: FailoverRecord): string[] {
@@ -122,7 +122,7 @@ export function attachmentsLeftBehind(
   { node, records }: TakeoverDeps,
   record: FailoverRecord,
 ): AttachmentRecord[] {
-  if (record.arrival?.from !== node) return [];
+  if (record.takeover?.from !== node) return [];
   const volumes = record.volumes.flatMap((name) => records.readableVolume(name) ?? []);
   // No other host can fence a device on the host that stores the data.
   const remote = volumes.filter((volume) => !isStoredOn(volume, node));

@@ -67,8 +67,8 @@ export class HeldProjects {
     };
     // These are no members: only their images have the label of the project.
     for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
-      const stranger = await engine.inspect(ctx, 'containers', id);
-      if (stranger) await startContainers(ctx, engine, [asWanted(saveContainer(stranger))]).catch(warn);
+      const foreign = await engine.inspect(ctx, 'containers', id);
+      if (foreign) await startContainers(ctx, engine, [asWanted(saveContainer(foreign))]).catch(warn);
     }
     // Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
     if (running !== null)
@@ -91,7 +91,7 @@ export class HeldProjects {
     const record = await failovers.fetch(ctx, name);
     if (await isEvicted(ctx, this.#deps, name)) return null;
     if (record === null) return [];
-    if (record.node === node) return record.arrival ? null : record.running;
+    if (record.node === node) return record.takeover ? null : record.running;
     // A restore of this host or of the records leaves old containers without an eviction.
     ctx.log.warn(
       { project: titleOf(name), host: records.nodeName(record.node) },
@@ -134,7 +134,7 @@ export class HeldProjects {
 
 /** True if another host would take the project if this one were lost. */
 export function canFailOverFrom(node: string, record: FailoverRecord): boolean {
-  return record.node === node && (record.standby !== null || record.arrival !== undefined);
+  return record.node === node && (record.standby !== null || record.takeover !== undefined);
 }
 
 /** True if the engine would have started the container. */

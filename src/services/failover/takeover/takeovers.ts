@@ -7,7 +7,7 @@ import { AppError } from '../../../errors.js';
 import { InterruptiblePause, msToBeat } from '../../../lib/sleep.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';
-import { Arrivals } from './arrivals.js';
+import { Activation } from './activation.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf } from './evictions.js';
@@ -65,7 +65,7 @@ export class Takeovers {
   readonly #deps: TakeoverDeps;
   readonly #pace: typeof PACE;
   readonly #held: HeldProjects;
-  readonly #arrivals: Arrivals;
+  readonly #activation: Activation;
   readonly #handovers: Handovers;
   readonly #pause = new InterruptiblePause();
   /** By key. */
@@ -78,7 +78,7 @@ export class Takeovers {
     this.#ctx = { ...ctx, requestId: 'failover' };
     this.#deps = deps;
     this.#held = new HeldProjects(deps);
-    this.#arrivals = new Arrivals(deps);
+    this.#activation = new Activation(deps);
     this.#handovers = new Handovers(deps);
     deps.failovers.onChange(() => {
       this.#pause.request();
@@ -205,8 +205,8 @@ export class Takeovers {
       return { ...task, kind: 'decide', run };
     }
     if (eviction) return { ...task, kind: 'give up', run: (ctx) => giveUp(ctx, deps, eviction) };
-    if (record?.node !== deps.node || !record.arrival) return null;
-    return { ...task, kind: 'start', run: (ctx) => this.#arrivals.advance(ctx, key) };
+    if (record?.node !== deps.node || !record.takeover) return null;
+    return { ...task, kind: 'start', run: (ctx) => this.#activation.advance(ctx, key) };
   }
 
   #mayBegin(task: Task): boolean {

@@ -44,7 +44,7 @@ export type MoveParameters = z.infer<typeof moveParameters>;
 type Running = RunningOperation<MoveParameters>;
 type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
 
-/** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has arrived. */
+/** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has moved. */
 function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<MoveParameters> {
   return (name, work) => ({
     name,
@@ -57,7 +57,7 @@ function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<
           `the plan for this move of project ${project} no longer exists: repeat the command`,
         );
       rejectIfRemoved(deps, plan);
-      if (plan.phase !== 'arrived') await work(ctx, deps, plan, operation);
+      if (plan.phase !== 'moved') await work(ctx, deps, plan, operation);
     },
   });
 }
@@ -199,7 +199,7 @@ async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters
   if (plan?.node !== node) return;
   const runs = `project ${project} runs on host ${deps.records.nodeName(node)}`;
   const retry = retryLater(`${runs}, but its move cannot finish yet`);
-  if (plan.phase !== 'arrived') await savePlan(deps, { ...plan, phase: 'arrived' }).catch(retry);
+  if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' }).catch(retry);
   await removeProject(ctx, deps.engine, plan.bundle).catch(retry);
   await failPoint('after project has left its host');
   rejectIfRemoved(deps, plan);

@@ -35,9 +35,9 @@ const planShape = z.object({
    * - `copying`: the project runs here.
    * - `stopping`: its containers here may be stopped.
    * - `starting`: the new host may have containers, too.
-   * - `arrived`: it runs there, and never starts here again.
+   * - `moved`: it runs there, and never starts here again.
    */
-  phase: z.enum(['copying', 'stopping', 'starting', 'arrived']),
+  phase: z.enum(['copying', 'stopping', 'starting', 'moved']),
   /** The new host. It is this one if only the volumes move. */
   node: z.string(),
   force: z.boolean(),

@@ -10,7 +10,7 @@ import type { OperationKind } from '../../../operations/operation.js';
 import { type Configuration, parseProjectName } from '../manifest.js';
 import { observeContainers, observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
-import type { ProjectTurns } from '../project-turns.js';
+import type { ProjectLocks } from '../project-locks.js';
 import { packProject } from '../sending/bundle.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
 import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
@@ -40,13 +40,13 @@ export class ProjectMoves implements ProjectMoveRequests {
   /** The kinds of operations that the runner of this host needs. */
   readonly kinds: readonly OperationKind[];
   readonly #deps: MoveDeps;
-  readonly #turns: ProjectTurns;
+  readonly #locks: ProjectLocks;
   /** Of two equal requests, the second one must find the operation of the first. */
   readonly #beginnings = new KeyedMutex();
 
-  constructor(deps: MoveDeps, turns: ProjectTurns) {
+  constructor(deps: MoveDeps, locks: ProjectLocks) {
     this.#deps = deps;
-    this.#turns = turns;
+    this.#locks = locks;
     this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
   }
 
@@ -108,9 +108,9 @@ export class ProjectMoves implements ProjectMoveRequests {
     return this.#beginnings.run(project, ctx.signal, async () => {
       const running = await this.#findRunning(ctx, request);
       if (running) return running;
-      return this.#turns.run(ctx, project, async () => {
+      return this.#locks.run(ctx, project, async () => {
         const unfinished = await this.#findUnfinished(ctx, request);
-        if (!unfinished && (await this.#hasArrived(ctx, request)))
+        if (!unfinished && (await this.#hasMoved(ctx, request)))
           return {
             operation: null,
             notes: [`project ${project} is on host ${deps.records.nodeName(node)} already`],
@@ -145,7 +145,7 @@ export class ProjectMoves implements ProjectMoveRequests {
   }
 
   /** True if this host is the wanted one, and has the containers of the project and its volumes. */
-  async #hasArrived(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<boolean> {
+  async #hasMoved(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<boolean> {
     const deps = this.#deps;
     if (node !== deps.node) return false;
     return (await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), node)).length === 0;

@@ -25,7 +25,7 @@ export async function undoMove(
   const plan = await findPlan(deps, project);
   if (plan === null) return;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
-  if (plan.phase === 'arrived' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
+  if (plan.phase === 'moved' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
     await operation.remark(
       ctx,
       `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,

@@ -101,12 +101,12 @@ export async function sparingNewerTags<Described extends WithImages>(
 /** Spares the tags that other projects give to newer images after `sparingNewerTags`, because they arrive at the same time. */
 export function newerThanOwn(described: WithImages): IsTagKept {
   const own = imagesOf(described).map(({ id }) => id);
-  return (tagged, arriving) => !own.includes(asText(tagged['Id'])) && keepsTag(tagged, arriving);
+  return (tagged, incoming) => !own.includes(asText(tagged['Id'])) && keepsTag(tagged, incoming);
 }
 
 /** True if an image keeps its tag when another one arrives that had the same tag on its host. */
-export function keepsTag(tagged: JsonObject, arriving: JsonObject): boolean {
-  return !isSameImage(tagged, arriving) && builtAt(tagged) >= builtAt(arriving);
+export function keepsTag(tagged: JsonObject, incoming: JsonObject): boolean {
+  return !isSameImage(tagged, incoming) && builtAt(tagged) >= builtAt(incoming);
 }
 
 function withImagesChanged<Described extends WithImages>(

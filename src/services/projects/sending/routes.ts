@@ -9,7 +9,7 @@ import { parseJson } from '../../../lib/json.js';
 import { sleep } from '../../../lib/sleep.js';
 import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
-import { isArriving } from '../../../volumes/records/moving.js';
+import { isInCutover } from '../../../volumes/records/moving.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
 import type { SendingDeps } from './deps.js';
@@ -170,7 +170,7 @@ export async function untilMountable(
     for (;;) {
       const volume = await records.fetch(ctx, name);
       if (volume === null || performance.now() > end) break;
-      if ((records.usedBy(volume) ?? node) === node && !isArriving(volume)) break;
+      if ((records.usedBy(volume) ?? node) === node && !isInCutover(volume)) break;
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
     }

@@ -41,7 +41,7 @@ export interface PopulatorDeps
     OptionDeps,
     Pick<VolumeDeps, 'fileSystems' | 'hostPathOf' | 'paths' | 'snapshotSpace' | 'store' | 'targets'> {
   readonly service: Pick<LocalVolumeService, 'createFrom'>;
-  readonly work: Pick<VolumeWork, 'convergeInTurn'>;
+  readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'change'>;
   readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
@@ -107,7 +107,7 @@ export class HostPopulator implements Populator {
     const volume = await this.#require(ctx, population);
     if (!(await this.#hasNote(population))) throw lostError(population);
     await this.#reserve(ctx, population, volume, 'mounted');
-    await this.#deps.work.convergeInTurn(ctx, volume.name);
+    await this.#deps.work.lockAndConverge(ctx, volume.name);
     const mountpoint = paths.mountpoint(volume.id);
     const onHost = hostPathOf(mountpoint);
     if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
@@ -188,9 +188,9 @@ export class HostPopulator implements Populator {
     const { node, records, work } = this.#deps;
     try {
       await records.unreserve(ctx, volume.name, population.operation);
-      if (records.usedBy(volume) !== undefined) await work.convergeInTurn(ctx, volume.name);
+      if (records.usedBy(volume) !== undefined) await work.lockAndConverge(ctx, volume.name);
       await records.markRemoving(ctx, volume, { skipsTrash: true, node });
-      await work.convergeInTurn(ctx, volume.name);
+      await work.lockAndConverge(ctx, volume.name);
     } catch (reason) {
       throw retriedIfInUse(reason);
     }
@@ -232,7 +232,7 @@ export class HostPopulator implements Populator {
 
   async #release(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
     await this.#reserve(ctx, population, volume, 'none');
-    await this.#deps.work.convergeInTurn(ctx, volume.name).catch((err: unknown) => {
+    await this.#deps.work.lockAndConverge(ctx, volume.name).catch((err: unknown) => {
       ctx.log.info({ volume: volume.name, err }, 'cannot unmount the populated volume yet: retrying');
     });
   }

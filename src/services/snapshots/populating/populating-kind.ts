@@ -92,7 +92,7 @@ export function populatingKind<Source>(
     name: definition.name,
     isForAnyHost: true,
     parameters: z.object({ volume: z.string(), target: targetShape, source: definition.source }),
-    waitsItsTurn: true,
+    queuesWhenBusy: true,
     steps: [
       { name: 'getting the volume', run: (ctx, operation) => steps.take(ctx, operation) },
       { name: 'preparing the volume', run: (ctx, operation) => steps.prepare(ctx, operation) },
@@ -198,7 +198,7 @@ class PopulatingSteps<Source> {
     if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
   }
 
-  /** The volume may have moved while the operation waited for its turn. */
+  /** The volume may have moved while the operation was queued. */
   async #requireStoredHere(ctx: Ctx, { parameters }: RunningPopulation<Source>): Promise<void> {
     const { node, records } = this.#deps;
     const volume = await records.fetchRecord(ctx, parameters.volume);

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openMetricsPort } from '../../../../src/app/background/metrics-port.js';
-import { TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
+import { ADMISSIONS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
 import { createLog } from '../../../../src/log.js';
 import { freePort } from '../../../support/free-ports.js';
 
@@ -43,8 +43,8 @@ it.each(['GET /v1/records', 'GET /metrics/../v1/records', 'POST /metrics'])('rej
   expect(read).not.toHaveBeenCalled();
 });
 
-it('collects once for a flood, and gives the next turn to another address', async () => {
-  await Promise.all(Array.from({ length: TURNS_AT_ONCE }, () => text(send())));
+it('collects once for a flood, and gives the next admission to another address', async () => {
+  await Promise.all(Array.from({ length: ADMISSIONS_AT_ONCE }, () => text(send())));
   const flood = Array.from({ length: 20 }, () => send());
   const scrape = send('GET /metrics', '127.0.0.2');
   await Promise.all([...flood, scrape].map((socket) => once(socket, 'connect')));

@@ -68,7 +68,7 @@ it.each(['snapshot', 'backup'])('lets a %s hold writers for long only with conse
   ]);
 });
 
-it('closes the silent connections of a stranger, and answers the owner', async () => {
+it('closes the silent connections of an unauthenticated caller, and answers the owner', async () => {
   const silent = Array.from({ length: 100 }, () => connect(dashboard.port, '127.0.0.1').resume());
   await Promise.all(silent.map((socket) => once(socket, 'connect')));
   expect(await statusOf('GET /api/services')).toBe(200);
@@ -94,10 +94,13 @@ async function countAnswers(...parts: string[]): Promise<number> {
 const get = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n${more}\r\n`;
 const LAST = 'Connection: close\r\n';
 
-it.each(['/script.js', '/api/services'])('answers a stranger only once on a connection: %s', async (path) => {
-  expect(await countAnswers(get(path).repeat(100) + get(path, LAST))).toBe(1);
-  expect(await countAnswers(get(path).repeat(1400) + get(path, LAST))).toBe(0);
-});
+it.each(['/script.js', '/api/services'])(
+  'answers an unauthenticated caller only once on a connection: %s',
+  async (path) => {
+    expect(await countAnswers(get(path).repeat(100) + get(path, LAST))).toBe(1);
+    expect(await countAnswers(get(path).repeat(1400) + get(path, LAST))).toBe(0);
+  },
+);
 
 it('sets no bounds for the owner, also if the secret arrives late', async () => {
   const secret = `Authorization: ${allowed.authorization}\r\n`;
@@ -111,7 +114,7 @@ it('names the remedy if the port is taken', async () => {
   await expect(start(dashboard.port)).rejects.toThrow(/EADDRINUSE.*choose another --port/);
 });
 
-it('stays for a visitor, but not for a stranger', async () => {
+it('stays for a visitor, but not for an unauthenticated caller', async () => {
   await statusOf('GET /api/services');
   vi.advanceTimersByTime(IDLE_MS - 1);
   await statusOf('GET /api/services');

@@ -354,21 +354,24 @@ describe.each([
     const greetingOf = (trust: Trust) =>
       Buffer.from((trust.clientTls('n2').ALPNProtocols as string[]).join());
     const greeting = greetingOf(await hosts.add('n1', port));
-    expect([await kindOfCaller(greeting), await kindOfCaller(greeting)]).toEqual(['trusted', 'stranger']);
+    expect([await kindOfCaller(greeting), await kindOfCaller(greeting)]).toEqual([
+      'trusted',
+      'unauthenticated',
+    ]);
     const holder = /openebs-pass\.[^.]+/;
     const forged = String(greetingOf(await hosts.impostor('n1'))).replace(
       holder,
       holder.exec(String(greeting))![0],
     );
-    expect(await kindOfCaller(Buffer.from(forged))).toBe('stranger');
+    expect(await kindOfCaller(Buffer.from(forged))).toBe('unauthenticated');
   });
 
-  const connectAsStranger = (options: ConnectionOptions = {}) =>
+  const connectUnauthenticated = (options: ConnectionOptions = {}) =>
     connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ...options });
 
   it('rejects a client without a certificate, also when it resumes its TLS session', async () => {
     const ask = async (options: ConnectionOptions) => {
-      const socket = connectAsStranger(options);
+      const socket = connectUnauthenticated(options);
       let session: Buffer | undefined;
       socket.on('session', (next: Buffer) => (session = next));
       await once(socket, 'secureConnect');
@@ -384,8 +387,8 @@ describe.each([
     for (const { answer } of [first, second]) expect(answer).toMatch(/^HTTP\/1.1 403 /);
   });
 
-  it('does not let a stranger keep its connection open with a body that never ends', async () => {
-    const socket = connectAsStranger();
+  it('does not let an unauthenticated caller keep its connection open with a body that never ends', async () => {
+    const socket = connectUnauthenticated();
     await once(socket, 'secureConnect');
     socket.write('POST /unknown HTTP/1.1\r\nHost: one\r\nContent-Length: 999999\r\n\r\n');
     const sending = setInterval(() => socket.write('x'), 100);
@@ -408,7 +411,7 @@ describe.each([
         node: 'n3',
         trust,
         address: { host: '127.0.0.1', port: at },
-        strangerMs: 100,
+        requestTimeoutMs: 100,
       });
       three.servePublic(ctx, {
         path: '/public',

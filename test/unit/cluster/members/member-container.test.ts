@@ -10,7 +10,7 @@ import {
   ensureOwnEtcd,
   type EtcdContainerOptions,
   runMember,
-  type Turn,
+  type RestartPermission,
 } from '../../../../src/cluster/members/etcd-container.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
@@ -57,9 +57,9 @@ function ensure(): Promise<boolean> {
 }
 
 /** Runs the member of a host that others can join. */
-function run(turn: Turn, ca = certificates.ca, address = '10.0.0.1'): Promise<boolean> {
+function run(permission: RestartPermission, ca = certificates.ca, address = '10.0.0.1'): Promise<boolean> {
   const identity = { token: 't', formed: true, name: 'openebs' };
-  return runMember(ctx, { ...options(address), certificates: { ...certificates, ca } }, identity, turn);
+  return runMember(ctx, { ...options(address), certificates: { ...certificates, ca } }, identity, permission);
 }
 
 function options(advertise: string | null): EtcdContainerOptions {
@@ -145,52 +145,52 @@ describe('the etcd container', () => {
   it.each([
     ['with an outdated image', () => (image = 'older')],
     ['that the engine reports as exited', () => (forgotten = true)],
-  ])('%s keeps running in a cluster until it is its turn to restart', async (_what, happens) => {
-    expect(await run('not its turn')).toBe(true);
+  ])('%s keeps running in a cluster until it may restart', async (_what, happens) => {
+    expect(await run('must wait')).toBe(true);
     happens();
     asked = asked.slice(-1);
-    expect(await run('not its turn')).toBe(false);
+    expect(await run('must wait')).toBe(false);
     expect([renewed, asked.length]).toEqual([0, 1]);
-    expect(await run('its turn')).toBe(true);
+    expect(await run('may restart')).toBe(true);
     expect(renewed).toBe(1);
-    expect(await run('not its turn')).toBe(true);
+    expect(await run('must wait')).toBe(true);
   });
 
-  it('with outdated authorities keeps running in a cluster until it is its turn to restart', async () => {
+  it('with outdated authorities keeps running in a cluster until it may restart', async () => {
     const both = Buffer.from('two authorities');
-    await run('its turn');
-    expect(await run('not its turn', both)).toBe(false);
+    await run('may restart');
+    expect(await run('must wait', both)).toBe(false);
     expect(asked.length).toBe(1);
-    expect(await run('its turn', both)).toBe(true);
-    expect(await run('not its turn', both)).toBe(true);
+    expect(await run('may restart', both)).toBe(true);
+    expect(await run('must wait', both)).toBe(true);
     expect(renewed).toBe(0);
   });
 
   it.each(['starting', 'error'] as const)(
     'with an outdated image and in the state "%s" is recreated at once',
     async (now) => {
-      await run('its turn');
+      await run('may restart');
       image = 'older';
       state = now;
-      expect(await run('not its turn')).toBe(true);
+      expect(await run('must wait')).toBe(true);
       expect(renewed).toBe(1);
     },
   );
 
   it('that listens at a former address restarts at once', async () => {
-    await run('its turn');
-    expect(await run('not its turn', certificates.ca, '10.0.0.2')).toBe(true);
+    await run('may restart');
+    expect(await run('must wait', certificates.ca, '10.0.0.2')).toBe(true);
     expect(configuration(asked.at(-1))['advertise-client-urls']).toBe('https://10.0.0.2:23790');
   });
 
   it('that has lost its configuration restarts at once', async () => {
-    expect(await run('not its turn')).toBe(true);
+    expect(await run('must wait')).toBe(true);
   });
 
   it('is not recreated while the engine stops it', async () => {
     image = 'older';
     state = 'draining';
-    await run('not its turn');
+    await run('must wait');
     expect(renewed).toBe(0);
   });
 
@@ -271,6 +271,6 @@ it('blames the data for an unknown crash only if the member has answered with it
   image = 'newer';
   expect(await isDamagedAfterCrash()).toBe(false);
   image = 'i';
-  await run('its turn');
+  await run('may restart');
   expect(await isDamagedAfterCrash()).toBe(false);
 });

@@ -82,17 +82,17 @@ function world(names: readonly string[]) {
       pollMs: 1,
     });
   const hosts = new Map(names.map((id) => [id, hostOf(id)]));
-  const turn = (id: string) => hosts.get(id)!.restartIfDue(ctx, observe());
-  const turns = () => Promise.all(names.map(turn));
-  return { state, now, hosts, turn, turns };
+  const tick = (id: string) => hosts.get(id)!.restartIfDue(ctx, observe());
+  const tickAll = () => Promise.all(names.map(tick));
+  return { state, now, hosts, tick, tickAll };
 }
 
 describe('members that need a restart', () => {
   it('restart one after the other, and never as the leader', async () => {
-    const { now, hosts, turns } = world(['a', 'b', 'c']);
+    const { now, hosts, tickAll } = world(['a', 'b', 'c']);
     for (let round = 0; now.due.size > 0; round += 1) {
       expect(round).toBeLessThan(10);
-      await turns();
+      await tickAll();
     }
     expect(now.mostDown).toBe(1);
     expect(now.calls.filter((call) => call.startsWith('renew')).sort()).toEqual([
@@ -104,49 +104,49 @@ describe('members that need a restart', () => {
   });
 
   it('restart at once if there is only one', async () => {
-    const { now, turn } = world(['a']);
+    const { now, tick } = world(['a']);
     now.leader = 'nobody';
-    expect(await turn('a')).toBe(true);
+    expect(await tick('a')).toBe(true);
     expect(now.calls).toEqual(['renew a']);
   });
 
   it('wait while another member does not answer, and report that', async () => {
-    const { now, hosts, turn } = world(['a', 'b', 'c']);
+    const { now, hosts, tick } = world(['a', 'b', 'c']);
     now.down.add('c');
-    expect(await turn('b')).toBe(false);
+    expect(await tick('b')).toBe(false);
     expect(hosts.get('b')!.view).toEqual({
       why: 'no answer from host c (all other members must answer first)',
       failed: false,
     });
     now.down.clear();
-    expect(await turn('b')).toBe(true);
+    expect(await tick('b')).toBe(true);
     expect(now.calls).toEqual(['renew b']);
   });
 
   it('wait if the restart of another member has failed, and that member reports the reason', async () => {
-    const { now, hosts, turn, turns } = world(['a', 'b', 'c']);
+    const { now, hosts, tick, tickAll } = world(['a', 'b', 'c']);
     now.bad = 'b';
-    await turn('b');
+    await tick('b');
     expect(hosts.get('b')!.view).toEqual({
       why: 'the restart failed: openebs-etcd is not ready: etcd ended: exit 1',
       failed: true,
     });
-    await turns();
-    await turns();
+    await tickAll();
+    await tickAll();
     expect(now.calls).toEqual(['renew b']);
     expect(hosts.get('c')!.view?.why).toBe('no answer from host b (all other members must answer first)');
     // Somebody has repaired the member.
     now.down.clear();
-    await turn('b');
+    await tick('b');
     expect(hosts.get('b')!.view).toBeNull();
   });
 
   it('wait while the manager changes the members, and the manager waits while one restarts', async () => {
-    const { state, now, hosts, turn } = world(['a', 'b', 'c']);
+    const { state, now, hosts, tick } = world(['a', 'b', 'c']);
     const manager = createManagerLock('c', state);
     await manager.hold(ctx);
     expect(await manager.begin(ctx, 'adding a member on host d')).toBe(true);
-    await turn('b');
+    await tick('b');
     expect(hosts.get('b')!.view?.why).toBe('adding a member on host d');
     await manager.write(ctx, '');
     const lock = createRestartLock('b', state);
@@ -154,7 +154,7 @@ describe('members that need a restart', () => {
     expect(await manager.begin(ctx, 'adding a member on host d')).toBe(false);
     // The manager still holds its own lock, so it can publish what it waits for.
     expect(await manager.write(ctx, 'waits')).toBe(true);
-    await turn('c');
+    await tick('c');
     expect(hosts.get('c')!.view?.why).toBe(
       'host host-b is restarting its etcd member for a new plugin version or certificate authority',
     );

@@ -58,9 +58,9 @@ type Stored = readonly [node: string, state: ReplicaRecord['state']];
 it.each<[Stored, Stored, RegExp]>([
   [['a', 'ready'], ['old', 'creating'], /^removed$/],
   [['a', 'ready'], ['old', 'deleting'], /^removed$/],
-  [['a', 'arriving'], ['old', 'deleting'], /it stores the data of 1 volume/],
+  [['a', 'cutover'], ['old', 'deleting'], /it stores the data of 1 volume/],
   [['old', 'ready'], ['a', 'creating'], /it stores the data of 1 volume/],
-  [['old', 'arriving'], ['a', 'deleting'], /needed: it has not accepted 1 .*: db. .* take them back$/],
+  [['old', 'cutover'], ['a', 'deleting'], /needed: it has not accepted 1 .*: db. .* take them back$/],
 ])(
   'the removal of a lost host tells what a volume with the replicas %j and %j loses',
   async (active, other, outcome) => {

@@ -14,7 +14,7 @@ import {
   saveRotationStep,
 } from '../../../../src/cluster/certificates/authority.js';
 import { takeNextStep } from '../../../../src/cluster/rotation/rotation.js';
-import { expectArrival } from '../../../../src/cluster/rotation/arrival.js';
+import { recordPendingJoin } from '../../../../src/cluster/rotation/pending-joins.js';
 import { beginRotation } from '../../../../src/cluster/requests/authority.js';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -46,7 +46,7 @@ beforeEach(async () => {
   state = createMemoryState();
   hosts = [];
   for (const node of ['a', 'b', 'c']) await addHost(node);
-  for (const host of hosts) await turn(host);
+  for (const host of hosts) await tick(host);
 });
 
 afterEach(async () => {
@@ -89,7 +89,7 @@ function put(key: string, value: string): Promise<unknown> {
 }
 
 /** Runs the plugin of a host once. `member` tells whether its member may restart now. */
-function turn(host: Host, member: 'restarts' | 'waits' = 'restarts'): Promise<boolean> {
+function tick(host: Host, member: 'restarts' | 'waits' = 'restarts'): Promise<boolean> {
   busy = host;
   return takeNextStep(ctx, {
     node: host.node,
@@ -130,7 +130,7 @@ async function runToEnd(): Promise<void> {
     expect(round).toBeLessThan(30);
     const inProgress: boolean[] = [];
     for (const host of hosts) {
-      inProgress.push(await turn(host));
+      inProgress.push(await tick(host));
       checkThatAllAccept();
     }
     if (!inProgress.includes(true)) return;
@@ -148,7 +148,7 @@ const stepNow = async () => {
 async function untilStep(step: string): Promise<void> {
   for (let round = 0; (await stepNow()) !== step; round += 1) {
     expect(round).toBeLessThan(10);
-    for (const host of hosts) if ((await stepNow()) !== step) await turn(host);
+    for (const host of hosts) if ((await stepNow()) !== step) await tick(host);
   }
 }
 
@@ -232,7 +232,7 @@ describe('the rotation of the authority', () => {
   it('waits for a member that has not restarted yet', async () => {
     await begin();
     for (let round = 0; round < 4; round += 1)
-      for (const host of hosts) await turn(host, host.node === 'b' ? 'waits' : 'restarts');
+      for (const host of hosts) await tick(host, host.node === 'b' ? 'waits' : 'restarts');
     expect(await stepNow()).toBe('trust');
     checkThatAllAccept();
     await runToEnd();
@@ -278,7 +278,7 @@ describe('the rotation of the authority', () => {
     await state.transact(ctx, { if: [], then: [{ delete: keys.teardown }] });
     await begin();
     await put(keys.teardown, '{}');
-    for (let round = 0; round < 4; round += 1) for (const host of hosts) await turn(host);
+    for (let round = 0; round < 4; round += 1) for (const host of hosts) await tick(host);
     expect(await stepNow()).toBe('trust');
   });
 
@@ -288,7 +288,7 @@ describe('the rotation of the authority', () => {
       await begin();
       await untilStep(step);
       // One host is ahead of the others.
-      await turn(hosts[1]!);
+      await tick(hosts[1]!);
       const { entries } = await state.range(ctx, keys.authority);
       await state.transact(ctx, { if: [], then: entries.map(({ key }): Operation => ({ delete: key })) });
       await runToEnd();
@@ -299,15 +299,15 @@ describe('the rotation of the authority', () => {
 });
 
 describe('a host that joins during a rotation', () => {
-  const arrive = (node = 'd') => expectArrival(ctx, state, { node, hostname: `host-${node}` });
+  const beginJoin = (node = 'd') => recordPendingJoin(ctx, state, { node, hostname: `host-${node}` });
 
   it.each(['before the rotation', 'during its first step'])(
     'takes part if it has received the authority %s',
     async (when) => {
-      if (when === 'before the rotation') await arrive();
+      if (when === 'before the rotation') await beginJoin();
       await put(keys.rotation, records.rotation.encode(await recordOfNew()));
-      if (when !== 'before the rotation') await arrive();
-      for (let round = 0; round < 4; round += 1) for (const host of hosts) await turn(host);
+      if (when !== 'before the rotation') await beginJoin();
+      for (let round = 0; round < 4; round += 1) for (const host of hosts) await tick(host);
       expect(await stepNow()).toBe('trust');
       await addHost('d');
       await runToEnd();
@@ -325,10 +325,10 @@ describe('a host that joins during a rotation', () => {
   it('is rejected while hosts use certificates of both authorities, and accepted in the last step', async () => {
     await begin();
     await untilStep('issue');
-    await expect(arrive()).rejects.toMatchObject({ code: 'conflict' });
-    await expect(arrive()).rejects.toThrow('Try again');
+    await expect(beginJoin()).rejects.toMatchObject({ code: 'conflict' });
+    await expect(beginJoin()).rejects.toThrow('Try again');
     await untilStep('forget');
-    await arrive();
+    await beginJoin();
     await addHost('d');
     await runToEnd();
     expect(trusted()).toEqual([1, 1, 1, 1]);
@@ -336,18 +336,18 @@ describe('a host that joins during a rotation', () => {
 
   it('no longer delays the rotation after ten minutes', async () => {
     vi.useFakeTimers({ toFake: ['setTimeout'] });
-    await arrive().finally(() => {
+    await beginJoin().finally(() => {
       vi.advanceTimersByTime(10 * 60_000);
       vi.useRealTimers();
     });
-    await expect.poll(() => state.get(ctx, keys.arrival('d'))).toBeNull();
+    await expect.poll(() => state.get(ctx, keys.pendingJoin('d'))).toBeNull();
   });
 
   it('does not keep the progress that it reported before it left the cluster', async () => {
     await begin();
     await untilStep('issue');
     await untilStep('forget');
-    await arrive('c');
+    await beginJoin('c');
     expect(await state.get(ctx, keys.rotationProgress('c'))).toBeNull();
   });
 });

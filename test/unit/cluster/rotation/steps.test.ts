@@ -7,7 +7,7 @@ const host = (step: RotationStep | null, more: Partial<Participant> = {}): Parti
   node: 'n',
   hostname: 'host',
   alive: true,
-  arriving: false,
+  isJoining: false,
   taken: step && { rotation: 'x', step },
   ...more,
 });
@@ -22,7 +22,7 @@ describe('the rotation of an authority', () => {
       [host('trust'), ofFormerRotation],
       'wait',
     ],
-    ['waits for a host that is joining', 'trust', [host('trust', { arriving: true })], 'wait'],
+    ['waits for a host that is joining', 'trust', [host('trust', { isJoining: true })], 'wait'],
     ['waits for a host that is a step behind', 'issue', [host('issue'), host('trust')], 'wait'],
     ['continues with certificates of the new authority', 'trust', [host('trust'), host('trust')], 'issue'],
     ['continues with removing the former authority', 'issue', [host('issue')], 'forget'],
@@ -41,7 +41,7 @@ describe('the rotation of an authority', () => {
   it.each([
     [host(null), null],
     [host(null, { alive: false }), 'is unavailable'],
-    [host(null, { arriving: true }), 'is still joining'],
+    [host(null, { isJoining: true }), 'is still joining'],
   ])('tells why a host cannot take part: case %#', (one, expected) => {
     expect(reasonNotReady(one)).toBe(expected);
   });

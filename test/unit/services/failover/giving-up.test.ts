@@ -93,7 +93,7 @@ describe('its containers', () => {
 });
 
 describe('its volume', () => {
-  const startingOnTwo = (from: string) => projectIs({ node: 'two', arrival: { from, state: 'starting' } });
+  const startingOnTwo = (from: string) => projectIs({ node: 'two', takeover: { from, state: 'starting' } });
 
   beforeEach(() => host.write(evicted, startingOnTwo('one')));
 
@@ -160,7 +160,7 @@ describe('a project that is cut off from Ceph', () => {
 
   it.each([
     ['it has another standby by now', projectIs({ standby: 'three' })],
-    ['it is starting here', projectIs({ arrival: { from: 'two', state: 'starting' } })],
+    ['it is starting here', projectIs({ takeover: { from: 'two', state: 'starting' } })],
   ])('stays if %s', async (_why, records) => {
     await hostAt(0);
     await host.writeUnseen(records);

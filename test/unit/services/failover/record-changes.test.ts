@@ -55,9 +55,9 @@ describe('what the host of a project records', () => {
   });
 
   it('leaves the record to a takeover', () => {
-    const arriving: FailoverRecord = { ...record, arrival: { from: 'three', state: 'starting' } };
-    expect(withPresence(arriving, null, writer('one'))).toBe(arriving);
-    expect(withCover(arriving, presence, { ...cover, standby: 'three' }, 'one')).toBe(arriving);
+    const takenOver: FailoverRecord = { ...record, takeover: { from: 'three', state: 'starting' } };
+    expect(withPresence(takenOver, null, writer('one'))).toBe(takenOver);
+    expect(withCover(takenOver, presence, { ...cover, standby: 'three' }, 'one')).toBe(takenOver);
     expect(withCover(record, presence, { ...cover, standby: 'four' }, 'three')).toBe(record);
   });
 });

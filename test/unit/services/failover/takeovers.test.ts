@@ -10,7 +10,7 @@ import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
-import { MOST_TRIES } from '../../../../src/services/failover/takeover/arrivals.js';
+import { MOST_TRIES } from '../../../../src/services/failover/takeover/activation.js';
 import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
 import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
@@ -169,13 +169,13 @@ const record = async () => (await three.deps.failovers.fetch(ctx, 'container.web
 
 const untilRunsOn = (host: Host) =>
   eventually(async () => {
-    const { arrival, node } = await record();
-    expect([host.runs(), node, arrival]).toEqual([true, host.node, undefined]);
+    const { takeover, node } = await record();
+    expect([host.runs(), node, takeover]).toEqual([true, host.node, undefined]);
   });
 
-const untilArrival = (fields: object) =>
+const untilTakeover = (fields: object) =>
   eventually(async () => {
-    expect((await record()).arrival).toMatchObject(fields);
+    expect((await record()).takeover).toMatchObject(fields);
   });
 
 /** Makes each start on a host fail, until the returned spy is restored. */
@@ -292,7 +292,7 @@ describe('a host with a project in Ceph', () => {
 
   it('hands it over with its volumes if only the standby reaches Ceph', async () => {
     const handOver = await useCeph((_, pool, other) => Promise.resolve(pool === 'ceph' && other === 'two'));
-    await untilArrival({ from: 'one' });
+    await untilTakeover({ from: 'one' });
     await eventually(() => {
       expect(handOver).toHaveBeenCalledWith(expect.anything(), attachment, 'two');
       expect(one.runs()).toBe(false);
@@ -326,7 +326,7 @@ describe('a host with a project whose volume is on a third host', () => {
 
   it('hands it over for good if only the standby reaches the target', async () => {
     const handOver = await useTarget((_, id, other) => Promise.resolve(id === 'id' && other === 'two'));
-    await untilArrival({ from: 'one', isFinal: true });
+    await untilTakeover({ from: 'one', isFinal: true });
     await eventually(() => {
       expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
     });
@@ -384,7 +384,7 @@ describe('a host whose disk fails', () => {
     const handOver = await useVolume('one');
     failStarts(two, "error while mounting volume 'data'");
     one.diskFailingMs = LONG_ENOUGH_MS;
-    await untilArrival({ from: 'one' });
+    await untilTakeover({ from: 'one' });
     await quiet();
     expect(handOver).not.toHaveBeenCalled();
   });
@@ -425,7 +425,7 @@ describe('a host whose disk fails', () => {
     await protect('web');
     failStarts(two, 'port is already allocated');
     one.diskFailingMs = LONG_ENOUGH_MS;
-    await untilArrival({ state: 'failed' });
+    await untilTakeover({ state: 'failed' });
     await quiet();
     expect((await record()).node).toBe('two');
     one.diskFailingMs = 0;
@@ -467,7 +467,7 @@ describe('the new host', () => {
     await protect('web');
     const starts = failStarts(two, 'port is already allocated');
     await one.fail();
-    await untilArrival({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
+    await untilTakeover({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
     await quiet();
     expect(starts).toHaveBeenCalledTimes(MOST_TRIES);
     starts.mockRestore();
@@ -493,7 +493,7 @@ describe('the new host', () => {
     });
     const starts = failStarts(two, 'wrong configuration');
     await one.fail();
-    await untilArrival({ state: 'failed' });
+    await untilTakeover({ state: 'failed' });
     const repaired = fileWith('right');
     present = repaired;
     starts.mockRestore();
@@ -575,10 +575,10 @@ describe('the old host', () => {
       await protect('web');
       failStarts(two, message);
       await one.fail();
-      await untilArrival({ mayReturn: true });
+      await untilTakeover({ mayReturn: true });
       const starts = failStarts(one, "error while mounting volume 'data'");
       await one.start({ heartbeatMs: 1 });
-      await untilArrival({ from: 'two', mayReturn: false });
+      await untilTakeover({ from: 'two', mayReturn: false });
       await quiet();
       starts.mockRestore();
       await untilRunsOn(one);
@@ -678,7 +678,7 @@ describe('the old host', () => {
     await protect('web');
     failStarts(two, "error while mounting volume 'data'");
     await one.fail();
-    await untilArrival({ from: 'one' });
+    await untilTakeover({ from: 'one' });
     await one.start();
     await quiet();
     expect(() => {

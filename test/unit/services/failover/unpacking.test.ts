@@ -145,10 +145,10 @@ describe('a shared network', () => {
 });
 
 it('creates the networks with fixed addresses first, of the projects that arrive from the same host', async () => {
-  const arrival = { from: 'one', state: 'starting' } as const;
+  const takeover = { from: 'one', state: 'starting' } as const;
   const places: Record<string, Partial<FailoverRecord>> = {
-    a: { node: 'two', arrival },
-    decided: { node: 'two', arrival },
+    a: { node: 'two', takeover },
+    decided: { node: 'two', takeover },
     next: { node: 'one', standby: 'two' },
     stopped: { node: 'one', standby: 'two', running: [] },
     elsewhere: { node: 'three', standby: 'two' },

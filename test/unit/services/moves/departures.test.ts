@@ -49,7 +49,7 @@ it('switches without another pass while it holds the volume', async () => {
   await departures.switchOver(ctx, departure);
   expect(sent).toEqual(['first']);
   expect((await host.volume())?.replicas).toMatchObject([
-    { node: 'two', state: 'arriving', generation: 2 },
+    { node: 'two', state: 'cutover', generation: 2 },
     { node: 'one', state: 'deleting' },
   ]);
 });

@@ -68,7 +68,7 @@ const OLD_HOST_POINTS: readonly FailPoint[] = [
 
 const NEW_HOST_POINTS: readonly FailPoint[] = [
   'before acceptReplica',
-  'before arrival record',
+  'before cutover record',
   'after acceptReplica',
   'before move: finishing',
   'after move: finishing',
@@ -266,7 +266,7 @@ it('stays if the new host is removed between the mark and the switch', async () 
 });
 
 it('is taken back if the new host is removed before it has accepted the data, and that host cannot claim it later', async () => {
-  await moveUntil('two', 'before arrival record');
+  await moveUntil('two', 'before cutover record');
   await removeNode('two');
   await vi.waitUntil(() => !cluster.plugin('one').deps.records.isOfCluster('two'), POLLING);
   await cluster.tidy('one');
@@ -351,9 +351,9 @@ it('serves no marked data with older records while the new host, which has later
 });
 
 it('is not claimed by a copy of its disk on another host', async () => {
-  const { arrivals, backing } = cluster.worldOf('two');
+  const { cutovers, backing } = cluster.worldOf('two');
   backing.set(id, 2 ** 30);
-  arrivals.set(id, { node: 'three', generation: 5 });
+  cutovers.set(id, { node: 'three', generation: 5 });
   await cluster.tidy('two');
   expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: 'one' }]);
 });

@@ -23,7 +23,7 @@ const OTHER_ID = 'v222222222';
 const replica = (node: string, more: Partial<ReplicaRecord> = {}) => ({ ...DB.replicas[0], node, ...more });
 const former = replica('one', { state: 'deleting' });
 const accepted = replica('two', { generation: 2 });
-const arriving = replica('two', { generation: 2, state: 'arriving' });
+const inCutover = replica('two', { generation: 2, state: 'cutover' });
 const reservation: Reservation = { operation: 'move', kind: 'move', node: 'one', hold: 'exclusive' };
 const noVolume: Writes = { [keys.volume('db')]: null };
 
@@ -69,9 +69,9 @@ describe('marked data', () => {
   });
 
   it.each<[string, Writes]>([
-    ['the successor is not accepted', volumeIs({ reservation, replicas: [arriving, former] })],
+    ['the successor is not accepted', volumeIs({ reservation, replicas: [inCutover, former] })],
     ['the records name an earlier generation', volumeIs({ replicas: [replica('three'), former] })],
-    ['the volume arrives on a third host', volumeIs({ replicas: [{ ...arriving, node: 'three' }, former] })],
+    ['the volume arrives on a third host', volumeIs({ replicas: [{ ...inCutover, node: 'three' }, former] })],
     ['its move has not switched yet', volumeIs({ reservation })],
     ['another volume has its name', volumeIs({ id: OTHER_ID, replicas: [accepted] })],
   ])('stays with its record while %s', async (_why, records) => {
@@ -118,15 +118,13 @@ describe('marked data', () => {
   });
 
   it('is taken back with a higher generation if the move has given up', async () => {
-    await host.write(volumeIs({ replicas: [arriving, former] }));
+    await host.write(volumeIs({ replicas: [inCutover, former] }));
     await settle();
-    expect((await host.volume())?.replicas).toMatchObject([
-      { node: 'one', state: 'arriving', generation: 3 },
-    ]);
+    expect((await host.volume())?.replicas).toMatchObject([{ node: 'one', state: 'cutover', generation: 3 }]);
   });
 
   it('is not taken back if the successor is accepted first', async () => {
-    await host.write(volumeIs({ replicas: [arriving, former] }));
+    await host.write(volumeIs({ replicas: [inCutover, former] }));
     host.race(volumeIs({ replicas: [accepted, former] }));
     await settle();
     expect((await host.volume())?.replicas[0]).toEqual(accepted);
@@ -134,7 +132,7 @@ describe('marked data', () => {
 });
 
 it('keeps the record of the old replica until the successor is accepted, even without its data', async () => {
-  await host.write(volumeIs({ reservation, replicas: [arriving, former] }));
+  await host.write(volumeIs({ reservation, replicas: [inCutover, former] }));
   await settle();
   expect((await host.volume())?.replicas).toHaveLength(2);
 });
@@ -183,7 +181,7 @@ describe('a mark of which the records know nothing', () => {
     [2, 'marked'],
   ])('with generation %i in the shared pool of its successor, is %s', async (generation, outcome) => {
     mark({ node: 'two', pool: SHARED_POOL, generation: 2 });
-    host.plane.store.moveMarks.readArrival = () => Promise.resolve({ node: 'two', generation });
+    host.plane.store.moveMarks.readCutover = () => Promise.resolve({ node: 'two', generation });
     expect(await settle()).toBe(outcome);
   });
 });
@@ -197,7 +195,7 @@ describe('received data', () => {
 
   it.each<[string, boolean, Writes]>([
     ['its move runs', true, volumeIs({ reservation, replicas: [accepted, awaited] })],
-    ['the records have switched to it', true, volumeIs({ replicas: [{ ...arriving, node: 'one' }] })],
+    ['the records have switched to it', true, volumeIs({ replicas: [{ ...inCutover, node: 'one' }] })],
     ['its move has ended', false, volumeIs({ replicas: [accepted, awaited] })],
     ['its volume is removed', false, noVolume],
   ])('when %s, is kept: %s', async (_when, isKept, records) => {

@@ -63,7 +63,7 @@ const POINTS: readonly FailPoint[] = [
   'after move: copying the changes',
   'before move record',
   'after move: switching to the new place',
-  'before arrival record',
+  'before cutover record',
   'after move: finishing',
 ];
 

@@ -127,7 +127,7 @@ describe('a snapshot', () => {
     await check();
   });
 
-  it('waits its turn, and gets a name of its own', async () => {
+  it('is queued, and gets a name of its own', async () => {
     await create('db', 'one', 'one');
     await create('files', 'two');
     const requests = [['db'], ['db', 'files'], ['files', 'db'], ['db']].map((volumes) => begin({ volumes }));

@@ -20,7 +20,7 @@ export interface ClientContainerOptions {
 export class ClientContainer {
   readonly socket: string;
   readonly #options: ClientContainerOptions;
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   #isCurrent = false;
 
   constructor(options: ClientContainerOptions) {
@@ -39,7 +39,7 @@ export class ClientContainer {
    */
   start(ctx: Ctx): Promise<void> {
     const { cluster, engine, roles } = this.#options;
-    return this.#turns.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
+    return this.#locks.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
       const { forgotten, status } = await roles.observe(ctx, CEPH_CLIENT_NAME);
       // First, so that a host without the client gets no directory for it.
       if (status?.image !== engine.cephImage.reference) await engine.cephImage.require();
@@ -59,10 +59,10 @@ export class ClientContainer {
     if ((await engine.cephImage.isOffered()) && (await engine.answers(ctx))) await this.start(ctx);
   }
 
-  /** Removes the container if there is one, and `isNeeded` is false in its turn. */
+  /** Removes the container if there is one, and `isNeeded` is false under the lock. */
   removeUnless(ctx: Ctx, isNeeded: () => boolean): Promise<void> {
     const { roles } = this.#options;
-    return this.#turns.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
+    return this.#locks.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
       if (!(await roles.observe(ctx, CEPH_CLIENT_NAME)).present || isNeeded()) return;
       this.#isCurrent = false;
       await roles.remove(ctx, CEPH_CLIENT_NAME, 0);

@@ -158,7 +158,7 @@ export class ManagedPools {
   async resize(ctx: Ctx, source: PoolSource, sizeBytes = 0): Promise<void> {
     const mounts = this.#mounts;
     const { paths } = mounts;
-    await mounts.inTurn(ctx, source.pool, async () => {
+    await mounts.withLock(ctx, source.pool, async () => {
       await mounts.mount(ctx, source);
       const device = await this.#ownDevice(ctx, source);
       if (source.kind === 'device') return growXfs(ctx, paths.view(paths.pool(source.pool)), device);
@@ -224,7 +224,7 @@ export class ManagedPools {
     await paths.awaitMounts(paths.pool(pool));
     await mounts.require(paths.pool(pool));
     if (source.kind !== 'image') return;
-    await mounts.inTurn(ctx, pool, async () => {
+    await mounts.withLock(ctx, pool, async () => {
       if (mounts.sourceOf(pool)?.kind !== 'image') return;
       await this.#rejectMovedImage(pool);
       await mounts.renewNote(source);

@@ -56,7 +56,7 @@ export class PoolMounts {
   readonly #life: Ctx;
   readonly #hostView: PoolMountsDeps['hostView'];
   /** By pool. */
-  readonly #turns = new KeyedMutex();
+  readonly #locks = new KeyedMutex();
   readonly #failures = new Map<string, Failure>();
   /** Pools that are being created or removed. */
   readonly #closed = new Set<string>();
@@ -168,17 +168,17 @@ export class PoolMounts {
     if (this.#closed.has(pool))
       throw new AppError('unavailable', `pool ${pool} is being created or removed: try again in a moment`);
     if (this.sourceOf(pool) === undefined || this.deviceAt(pool) !== undefined) return;
-    await onDisk(`the disk of pool ${pool}`, () => this.inTurn(this.#life, pool, () => this.#retry(pool)));
+    await onDisk(`the disk of pool ${pool}`, () => this.withLock(this.#life, pool, () => this.#retry(pool)));
   }
 
   /** Runs `work` while nothing else mounts or changes the pool. */
-  inTurn<T>(ctx: Ctx, pool: string, work: () => Promise<T>): Promise<T> {
-    return this.#turns.run(pool, ctx.signal, work);
+  withLock<T>(ctx: Ctx, pool: string, work: () => Promise<T>): Promise<T> {
+    return this.#locks.run(pool, ctx.signal, work);
   }
 
-  /** Like `inTurn`, for work that creates or removes the pool: meanwhile `require` rejects it. */
+  /** Like `withLock`, for work that creates or removes the pool: meanwhile `require` rejects it. */
   whileClosed<T>(ctx: Ctx, pool: string, work: () => Promise<T>): Promise<T> {
-    return this.inTurn(ctx, pool, async () => {
+    return this.withLock(ctx, pool, async () => {
       this.#closed.add(pool);
       try {
         return await work();
@@ -212,7 +212,7 @@ export class PoolMounts {
   }
 
   /**
-   * Mounts a pool unless it is mounted. Call it in the pool's turn.
+   * Mounts a pool unless it is mounted. Call it with the pool's lock.
    * @throws `unavailable`
    */
   async mount(ctx: Ctx, source: PoolSource): Promise<void> {
@@ -245,7 +245,7 @@ export class PoolMounts {
   }
 
   /**
-   * Unmounts a pool. Call it in the pool's turn.
+   * Unmounts a pool. Call it with the pool's lock.
    * @throws `internal` with the kernel's reason
    */
   async unmount(ctx: Ctx, pool: string): Promise<void> {

@@ -74,7 +74,7 @@ describe('the choice of a member', () => {
     failing.set(1, late);
     expect(await calls(7)).toEqual([
       ...['0 well', `1 ${late}`, '2 well', '0 well'],
-      // It is the turn of member 1, but the next member in the order gets the call.
+      // Member 1 is due, but the next member in the order gets the call.
       ...['2 well', '2 well', '0 well'],
     ]);
   });

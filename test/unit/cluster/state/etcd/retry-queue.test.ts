@@ -36,7 +36,7 @@ it('lets the first retry pass at once, the others in turn, and all when etcd is 
   expect(await passedAfter(0)).toBe('abcdef');
 });
 
-it('ends a wait with its budget, and gives that turn to the next', async () => {
+it('ends a wait with its budget, and lets the next one pass instead', async () => {
   const caller = new AbortController();
   wait('a');
   wait('b', { signal: caller.signal });

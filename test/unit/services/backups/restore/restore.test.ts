@@ -446,7 +446,7 @@ describe('a project', () => {
     expect(notes.join()).not.toContain('\n');
   });
 
-  it('needs the command only at first: volumes wait their turn, and no container gets one too early', async () => {
+  it('needs the command only at first: volumes are queued, and no container gets one too early', async () => {
     const [cluster, file] = await startWithShop();
     const release = holdDownloads(cluster);
     const restoring = cluster.restore('--all --yes');

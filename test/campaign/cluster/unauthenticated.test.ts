@@ -57,7 +57,7 @@ async function backlogOf(host: LabHost): Promise<number> {
   return Number(await host.shellOk("ss -Hltn sport = :23792 | awk '{ print $2 }'"));
 }
 
-test('strangers cost little, and hosts still join, mount and use the engine', async () => {
+test('unauthenticated callers cost little, and hosts still join, mount and use the engine', async () => {
   const [victim, peer, late] = hosts as [LabHost, LabHost, LabHost];
   const token = await initCluster(victim);
   await joinCluster(peer, token);
@@ -65,8 +65,8 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
   await runOn(peer, 'db', 'echo kept >/data/file');
   const { id, target: portal } = await statusOf(victim, 'db');
   const target = `openebs-target-${id}`;
-  await peer.ok('run', '-d', '--name', 'stranger', 'lab');
-  const pid = await peer.ok('inspect', '--format', '{{.State.Pid}}', 'stranger');
+  await peer.ok('run', '-d', '--name', 'attacker', 'lab');
+  const pid = await peer.ok('inspect', '--format', '{{.State.Pid}}', 'attacker');
   const sources = Array.from({ length: 100 }, (_, index) => `172.31.9.${String(index + 1)}`);
   await late.shellOk(sources.map((source) => `ip address add ${source}/32 dev lo`).join('\n'));
   await victim.shellOk(`ip route add 172.31.9.0/24 via ${late.address}`);
@@ -107,7 +107,7 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
 
   await stopFloods();
   await waitFor(
-    'the connections of the strangers are gone',
+    'the connections of the unauthenticated callers are gone',
     async () => {
       return (await costOf(victim, '^tgtd ')).files < before.target.files + 10;
     },
@@ -115,14 +115,14 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
   );
 });
 
-test('a host uses the engine of another one, although a stranger keeps its backlog long', async () => {
+test('a host uses the engine of another one, although an unauthenticated caller keeps its backlog long', async () => {
   const [victim, peer] = hosts as [LabHost, LabHost];
   // Each connection ends when it is accepted, and is replaced at once. So about 3,000 wait at all times.
   const program = `const { flood, silent } = require(${JSON.stringify(FLOOD)});
     flood(() => silent({ host: '${victim.address}', port: 23792 }).end(), 3000, AbortSignal.timeout(90_000));`;
-  const stranger = peer.spawn(process.execPath, ['--eval', program]);
+  const attacker = peer.spawn(process.execPath, ['--eval', program]);
   onTestFinished(async () => {
-    await stranger.stop();
+    await attacker.stop();
     await waitFor('the backlog is empty', async () => (await backlogOf(victim)) === 0);
   });
   await waitFor('the backlog is long', async () => (await backlogOf(victim)) > 2500);
@@ -160,6 +160,6 @@ test('the labels of an image decide nothing and hide nothing', async () => {
   await peer.shellOk(`sh ${uninstall} --force`, { timeoutMs: 240_000 });
   expect((await peer.ok('ps', '--format', '{{.Names}}')).split('\n').toSorted()).toEqual([
     'forged',
-    'stranger',
+    'attacker',
   ]);
 });

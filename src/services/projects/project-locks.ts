@@ -14,7 +14,7 @@ import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
 const WAIT_TIMEOUT_MS = 20_000;
 
 /** Serializes the changes of each project. */
-export class ProjectTurns {
+export class ProjectLocks {
   readonly #deps: ProjectDeps;
   readonly #mutex = new KeyedMutex();
   readonly #awaited = new Set<string>();

@@ -3,7 +3,7 @@
  * that. The caller holds the volume's lock.
  *
  * INVARIANTS
- * - A replica has its note of arrival before it has a writer, and gets it only after the records have named it.
+ * - A replica has its note of cutover before it has a writer, and gets it only after the records have named it.
  * - Each replica of an earlier generation had a mark by then (services/moves/departures.ts). So the note with the highest generation is the
  *   volume, whatever the records say.
  */
@@ -13,32 +13,32 @@ import { findFreePort } from '../../dataplane/vsm/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isArriving, isAt, type Place, withAcceptedReplica, withArrivingReplica } from '../records/moving.js';
+import { isInCutover, isAt, type Place, withAcceptedReplica, withCutoverReplica } from '../records/moving.js';
 import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';
 
 /** What the new host of a volume works with. */
-export type ArrivalDeps = Pick<
+export type CutoverDeps = Pick<
   VolumeDeps,
   'node' | 'isSharedPool' | 'records' | 'store' | 'targets' | 'targetAddress' | 'targetPorts'
 >;
 
-/** Puts the data of an arriving replica in its place, and records that containers can use it. */
-export async function acceptReplica(ctx: Ctx, deps: ArrivalDeps, { id, name }: VolumeRecord): Promise<void> {
+/** Puts the data of a replica in cutover in its place, and records that containers can use it. */
+export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: VolumeRecord): Promise<void> {
   const { node, records, store } = deps;
   // Cached records may be from before the old host has taken the volume back.
   const volume = await records.fetch(ctx, name);
-  if (volume?.id !== id || !isArriving(volume) || !isControlledBy(volume, node)) return;
+  if (volume?.id !== id || !isInCutover(volume) || !isControlledBy(volume, node)) return;
   const replica = replicaOf(volume);
   const { generation, pool } = replica;
   // This host is the old one, if the new one was lost before it had accepted the data.
   await store.moveMarks.unmark(replica);
   await store.transfers.adopt(ctx, replica);
   await store.verify(replica);
-  await store.moveMarks.noteArrival(replica, { node, generation });
-  await failPoint('before arrival record');
+  await store.moveMarks.noteCutover(replica, { node, generation });
+  await failPoint('before cutover record');
   const target = await ownTarget(ctx, deps, volume, pool);
   await records.relocate(ctx, volume, target, (now) =>
-    isArriving(now) && activeReplica(now).generation === generation ? withAcceptedReplica(now) : null,
+    isInCutover(now) && activeReplica(now).generation === generation ? withAcceptedReplica(now) : null,
   );
 }
 
@@ -48,7 +48,7 @@ export async function acceptReplica(ctx: Ctx, deps: ArrivalDeps, { id, name }: V
  */
 export async function reclaimVolume(
   ctx: Ctx,
-  deps: ArrivalDeps,
+  deps: CutoverDeps,
   volume: VolumeRecord,
   scope: PoolScope,
 ): Promise<boolean> {
@@ -56,15 +56,15 @@ export async function reclaimVolume(
   for (const { pool, volumeId } of await store.list(scope)) {
     const place = ownPlace(deps, pool);
     if (volumeId !== volume.id || isAt(activeReplica(volume), place)) continue;
-    const arrival = await store.moveMarks.readArrival({ pool, volumeId });
-    if (arrival === null || (arrival.node !== node && place.isShared !== true)) continue;
-    const { generation } = arrival;
+    const cutover = await store.moveMarks.readCutover({ pool, volumeId });
+    if (cutover === null || (cutover.node !== node && place.isShared !== true)) continue;
+    const { generation } = cutover;
     const isOutdated = (now: VolumeRecord) =>
       now.status === 'ready' && activeReplica(now).generation < generation;
     if (!isOutdated(volume)) continue;
     const target = await ownTarget(ctx, deps, volume, pool);
     const isRecorded = await records.relocate(ctx, volume, target, (now) =>
-      isOutdated(now) ? withAcceptedReplica(withArrivingReplica(now, place, generation)) : null,
+      isOutdated(now) ? withAcceptedReplica(withCutoverReplica(now, place, generation)) : null,
     );
     if (isRecorded)
       ctx.log.warn(
@@ -78,7 +78,7 @@ export async function reclaimVolume(
 
 /** Returns the pool with this name, as this host reaches it. */
 export function ownPlace(
-  { isSharedPool, node }: Pick<ArrivalDeps, 'isSharedPool' | 'node'>,
+  { isSharedPool, node }: Pick<CutoverDeps, 'isSharedPool' | 'node'>,
   pool: string,
 ): Place {
   return { node, pool, isShared: isSharedPool(pool) };
@@ -90,7 +90,7 @@ export function ownPlace(
  */
 export async function ownTarget(
   ctx: Ctx,
-  { isSharedPool, node, records, targetAddress, targetPorts, targets }: ArrivalDeps,
+  { isSharedPool, node, records, targetAddress, targetPorts, targets }: CutoverDeps,
   { id, name }: VolumeRecord,
   pool: string,
 ): Promise<TargetRecord | null> {

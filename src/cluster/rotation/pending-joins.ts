@@ -17,17 +17,17 @@ const REVOKE_MS = 5000;
  * @throws `conflict` while hosts use certificates of both authorities, because the new host would know only one; also if the
  * rotation has started another step at this moment
  */
-export async function expectArrival(
+export async function recordPendingJoin(
   ctx: Ctx,
   state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>,
   { node, hostname }: { readonly node: string; readonly hostname: string },
 ): Promise<void> {
   const { rotation, same } = await readRotation(ctx, state);
   if (rotation?.step === 'issue') throw rotationInProgress();
-  const value = records.arrival.encode({ schema: 1, node, hostname });
+  const value = records.pendingJoin.encode({ schema: 1, node, hostname });
   const lease = await state.lease(ctx, JOIN_TIMEOUT_MS);
-  const arrival = { put: keys.arrival(node), value, lease };
-  const then: Operation[] = [arrival, { delete: keys.rotationProgress(node) }];
+  const pendingJoin = { put: keys.pendingJoin(node), value, lease };
+  const then: Operation[] = [pendingJoin, { delete: keys.rotationProgress(node) }];
   // Writes the unchanged record again. If another host is about to start the next step, its transaction then fails, and it
   // checks all hosts again.
   if (rotation) then.push({ put: keys.rotation, value: records.rotation.encode(rotation) });

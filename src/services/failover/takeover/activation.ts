@@ -16,7 +16,7 @@ import { isWaiting, startWithVolumes } from './starting.js';
 export const MOST_TRIES = 5;
 /** Keeps the record small. */
 const MOST_CHARACTERS = 400;
-const TAKEN_BY_USER = { arrival: undefined, version: null };
+const TAKEN_BY_USER = { takeover: undefined, version: null };
 
 /** The failed tries of one failover. They are in memory, so that a restart of the plugin tries again. */
 interface Failures {
@@ -29,7 +29,7 @@ interface Failures {
 }
 
 /** Creates and starts projects, and ends their takeovers. */
-export class Arrivals {
+export class Activation {
   readonly #deps: TakeoverDeps;
   readonly #failures = new Map<string, Failures>();
 
@@ -53,7 +53,7 @@ export class Arrivals {
       await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
     else if (!(await this.#hasUserActed(ctx, record, failures))) return;
     await failPoint('after failover has started a project');
-    await this.#update(ctx, record, failures.tries < MOST_TRIES ? arrived : () => TAKEN_BY_USER);
+    await this.#update(ctx, record, failures.tries < MOST_TRIES ? activated : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');
   }
@@ -63,7 +63,7 @@ export class Arrivals {
     const { failovers, liveness, node } = this.#deps;
     if (liveness.unavailableMs(node) !== 0) return null;
     const record = await failovers.fetch(ctx, name);
-    return record?.node === node && record.arrival ? record : null;
+    return record?.node === node && record.takeover ? record : null;
   }
 
   async #start(ctx: Ctx, record: FailoverRecord): Promise<void> {
@@ -78,12 +78,12 @@ export class Arrivals {
       if (own.length > 0)
         return own.map((one) => ({ ...one, wasRunning: record.running.includes(one.name) }));
     }
-    await this.#rejectStrangers(ctx, record);
+    await this.#rejectForeignContainers(ctx, record);
     return unpackReceived(ctx, deps, record);
   }
 
   /** The plugin would take a container of another project for one that an earlier try has created. */
-  async #rejectStrangers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
+  async #rejectForeignContainers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
     const { engine, bundles } = this.#deps;
     const { bundle } = await bundles.get({ name, version: version ?? '' });
     const own = await containersOf(ctx, this.#deps, name);
@@ -106,8 +106,8 @@ export class Arrivals {
     const remedy = `. The plugin has given up after ${String(tries)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
     const problem = message.trim().slice(0, MOST_CHARACTERS) + (state === 'failed' ? remedy : '');
     const isStuck = state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + heartbeatMs;
-    await this.#update(ctx, record, ({ arrival }) => ({
-      arrival: arrival && { ...arrival, state, problem, mayReturn: isStuck && arrival.isFinal !== true },
+    await this.#update(ctx, record, ({ takeover }) => ({
+      takeover: takeover && { ...takeover, state, problem, mayReturn: isStuck && takeover.isFinal !== true },
     }));
     throw reason;
   }
@@ -133,9 +133,9 @@ export class Arrivals {
 }
 
 /** The old host stays the standby until this host has supplied another one, which can take minutes. It still has its containers. */
-function arrived({ arrival }: FailoverRecord): Partial<FailoverRecord> {
+function activated({ takeover }: FailoverRecord): Partial<FailoverRecord> {
   const problems = ['it has just failed over, and its host is looking for a new standby'];
-  return { arrival: undefined, standby: arrival?.from ?? null, problems };
+  return { takeover: undefined, standby: takeover?.from ?? null, problems };
 }
 
 function idsOf(containers: readonly SavedContainer[]): string {

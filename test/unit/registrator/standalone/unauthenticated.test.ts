@@ -4,7 +4,7 @@ import type { Server } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { MAX_GUESTS, TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
+import { MAX_GUESTS, ADMISSIONS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
 import { createLog } from '../../../../src/log.js';
 import { serveHttp } from '../../../../src/registrator/standalone/run.js';
 
@@ -14,7 +14,7 @@ let server: Server;
 let opened: Socket[];
 
 beforeEach(async () => {
-  // The clock of the waiting room stands still, so a turn never comes back by itself.
+  // The clock of the waiting room stands still, so an admission never comes back by itself.
   vi.useFakeTimers({ toFake: ['performance'] });
   current.mockClear();
   opened = [];
@@ -49,13 +49,13 @@ it('keeps a limited number of silent connections', async () => {
   await expect.poll(() => opened.filter(({ destroyed }) => !destroyed).length).toBe(MAX_GUESTS);
 });
 
-it('gives the next turn to a health check from another address than a flood', async () => {
-  await Promise.all(Array.from({ length: TURNS_AT_ONCE }, () => closed(send(get('/metrics')))));
+it('gives the next admission to a health check from another address than a flood', async () => {
+  await Promise.all(Array.from({ length: ADMISSIONS_AT_ONCE }, () => closed(send(get('/metrics')))));
   const check = send(get('/healthz'), '127.0.0.2');
   const flood = Array.from({ length: 50 }, (_, index) => send(get(`/metrics?${'x'.repeat(index + 1)}`)));
   await Promise.all([check, ...flood].map((socket) => once(socket, 'connect')));
-  // One turn comes back.
+  // One admission comes back.
   vi.advanceTimersByTime(60);
   expect(await text(check)).toMatch(/^HTTP\/1.1 200 /);
-  expect(current).toHaveBeenCalledTimes(TURNS_AT_ONCE);
+  expect(current).toHaveBeenCalledTimes(ADMISSIONS_AT_ONCE);
 });

@@ -1,7 +1,7 @@
 /** The guards of the new host of a move. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { ReplicaRecord } from '../../../../src/cluster/state/records.js';
-import { acceptReplica, reclaimVolume } from '../../../../src/volumes/storing/arrivals.js';
+import { acceptReplica, reclaimVolume } from '../../../../src/volumes/storing/cutover.js';
 import { BareHost, DB, ID, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -17,51 +17,51 @@ beforeEach(async () => {
   host.world.generations.set(ID, 2);
 });
 
-describe('an arriving replica', () => {
-  const arriving = replica('one', 2, 'arriving');
-  const accept = () => acceptReplica(ctx, host.deps, { ...DB, ...arriving });
+describe('a replica in cutover', () => {
+  const inCutover = replica('one', 2, 'cutover');
+  const accept = () => acceptReplica(ctx, host.deps, { ...DB, ...inCutover });
 
-  beforeEach(() => host.write(volumeIs(arriving)));
+  beforeEach(() => host.write(volumeIs(inCutover)));
 
-  it('gets its note of arrival before the records let containers use it', async () => {
+  it('gets its note of cutover before the records let containers use it', async () => {
     host.plane.failAt(0, 'before');
     await expect(accept()).rejects.toThrow();
-    expect(await host.volume()).toMatchObject(arriving);
+    expect(await host.volume()).toMatchObject(inCutover);
     await accept();
-    expect(host.world.arrivals.get(ID)).toEqual({ node: 'one', generation: 2 });
+    expect(host.world.cutovers.get(ID)).toEqual({ node: 'one', generation: 2 });
     expect(await host.volume()).toMatchObject(replica('one', 2));
   });
 
   it('is not accepted if its data is older than its record', async () => {
     host.world.generations.set(ID, 1);
     await expect(accept()).rejects.toThrow('earlier generation');
-    expect(host.world.arrivals.size).toBe(0);
+    expect(host.world.cutovers.size).toBe(0);
   });
 
   it.each([
-    ['the old host has taken the volume back', replica('two', 3, 'arriving')],
+    ['the old host has taken the volume back', replica('two', 3, 'cutover')],
     ['older records were restored', replica('one', 1)],
-    ['another volume has its name', { ...arriving, id: 'v222222222' }],
+    ['another volume has its name', { ...inCutover, id: 'v222222222' }],
   ])('gets no note if %s', async (_what, change) => {
     await host.writeUnseen(volumeIs(change));
     await accept();
-    expect(host.world.arrivals.size).toBe(0);
+    expect(host.world.cutovers.size).toBe(0);
   });
 
   it('is not recorded if the old host takes the volume back first', async () => {
-    host.race(volumeIs(replica('two', 3, 'arriving')));
+    host.race(volumeIs(replica('two', 3, 'cutover')));
     await accept();
-    expect(await host.volume()).toMatchObject(replica('two', 3, 'arriving'));
+    expect(await host.volume()).toMatchObject(replica('two', 3, 'cutover'));
   });
 });
 
-describe('data with a note of arrival', () => {
+describe('data with a note of cutover', () => {
   async function reclaim(): Promise<boolean> {
     return reclaimVolume(ctx, host.deps, (await host.volume())!, 'host');
   }
 
   beforeEach(() => {
-    host.world.arrivals.set(ID, { node: 'one', generation: 2 });
+    host.world.cutovers.set(ID, { node: 'one', generation: 2 });
   });
 
   it.each([
@@ -76,7 +76,7 @@ describe('data with a note of arrival', () => {
   });
 
   it('corrects nothing if the note is that of another host', async () => {
-    host.world.arrivals.set(ID, { node: 'three', generation: 2 });
+    host.world.cutovers.set(ID, { node: 'three', generation: 2 });
     await host.write(volumeIs(replica('two', 1)));
     expect(await reclaim()).toBe(false);
   });

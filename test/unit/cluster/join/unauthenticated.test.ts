@@ -15,7 +15,7 @@ import { createPassCheck } from '../../../../src/cluster/link/pass-check.js';
 import { Tokens } from '../../../../src/cluster/join/tokens.js';
 import { HOST_PASS, withPass } from '../../../../src/cluster/link/pass.js';
 import type { Ctx } from '../../../../src/context.js';
-import { MAX_GUESTS, TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
+import { MAX_GUESTS, ADMISSIONS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
@@ -28,7 +28,7 @@ import { AuthorityTrust } from '../../../../src/cluster/trust/authority-trust.js
 import { clockRoute } from '../../../../src/cluster/link/clock.js';
 import type { HostLink } from '../../../../src/cluster/link/host-link.js';
 
-const directory = mkdtempSync(join(tmpdir(), 'strangers-'));
+const directory = mkdtempSync(join(tmpdir(), 'unauthenticated-'));
 const engineSocket = join(directory, 'docker.sock');
 let certificates: Certificates;
 let stopping: AbortController;
@@ -43,7 +43,7 @@ beforeAll(async () => {
 });
 
 beforeEach(async () => {
-  // The clock of the waiting room stands still, so a turn never comes back by itself.
+  // The clock of the waiting room stands still, so an admission never comes back by itself.
   vi.useFakeTimers({ toFake: ['performance'] });
   stopping = new AbortController();
   ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
@@ -95,13 +95,13 @@ it('keeps a limited number of silent connections', async () => {
   await expect.poll(() => opened.filter(({ destroyed }) => !destroyed).length).toBe(MAX_GUESTS);
 });
 
-it('lets hosts and holders of tokens through from the address of strangers that have used up all turns', async () => {
+it('lets hosts and holders of tokens through from the address of unauthenticated callers that have used up all admissions', async () => {
   let handshakes = 0;
   const usedUp = Promise.withResolvers<null>();
-  for (const socket of open(tlsAttacks.unfinished, TURNS_AT_ONCE + 20))
+  for (const socket of open(tlsAttacks.unfinished, ADMISSIONS_AT_ONCE + 20))
     socket.once('secureConnect', () => {
       handshakes += 1;
-      if (handshakes === TURNS_AT_ONCE) usedUp.resolve(null);
+      if (handshakes === ADMISSIONS_AT_ONCE) usedUp.resolve(null);
     });
   await usedUp.promise;
 
@@ -113,11 +113,11 @@ it('lets hosts and holders of tokens through from the address of strangers that 
   const token = { addresses: [], authority, id: record.id, secret };
   const host = { node: 'n2', hostname: 'two', advertise: '10.0.0.2', port: 23_790, attempt: 'a'.repeat(20) };
   expect(await askToJoin(ctx, [at], { token, ...host })).toMatchObject({ cluster: 'c1' });
-  expect(handshakes).toBe(TURNS_AT_ONCE);
+  expect(handshakes).toBe(ADMISSIONS_AT_ONCE);
 });
 
-it('does not count the turns of a host without a pass', async () => {
-  for (let left = TURNS_AT_ONCE + 1; left > 0; left--) {
+it('does not count the admissions of a host without a pass', async () => {
+  for (let left = ADMISSIONS_AT_ONCE + 1; left > 0; left--) {
     const socket = connectAsHost();
     socket.write('GET /v1/host/clock HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
     expect(await text(socket)).toMatch(/^HTTP\/1.1 200 /);
@@ -138,13 +138,13 @@ it('accepts a pass once, and only with the right key of a token that is valid', 
   const kindOfCaller = createPassCheck(ctx, { trust, routes: link });
   const greeting = (holder: string, key: string) => Buffer.from(withPass(holder, key).ALPNProtocols.join());
   const ofHost = greeting(HOST_PASS, certificates.caKey.toString());
-  expect([await kindOfCaller(ofHost), await kindOfCaller(ofHost)]).toEqual(['trusted', 'stranger']);
+  expect([await kindOfCaller(ofHost), await kindOfCaller(ofHost)]).toEqual(['trusted', 'unauthenticated']);
   const { record } = await tokens.create(ctx);
-  expect(await kindOfCaller(greeting(HOST_PASS, record.secretSum))).toBe('stranger');
+  expect(await kindOfCaller(greeting(HOST_PASS, record.secretSum))).toBe('unauthenticated');
   expect(await kindOfCaller(greeting(record.id, record.secretSum))).toBe('invited');
   await tokens.revoke(ctx, record.id);
   const read = vi.spyOn(tokens, 'secretSums');
   const many = Array.from({ length: 100 }, () => kindOfCaller(greeting(record.id, record.secretSum)));
-  expect(new Set(await Promise.all(many))).toEqual(new Set(['stranger']));
+  expect(new Set(await Promise.all(many))).toEqual(new Set(['unauthenticated']));
   expect(read).toHaveBeenCalledOnce();
 });
