@@ -5,7 +5,7 @@ import type { Ctx } from '../../src/context.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { AppError } from '../../src/errors.js';
 import { unlessAborted } from '../../src/lib/sleep.js';
-import type { Link, RequestRoute } from '../../src/cluster/link/link.js';
+import type { Link, OnProgress, RequestRoute } from '../../src/cluster/link/link.js';
 import { decodeValue, encodeValue } from '../../src/cluster/link/protocol.js';
 import { Routes } from '../../src/cluster/link/routes.js';
 import type { OperationKind } from '../../src/operations/operation.js';
@@ -103,7 +103,8 @@ export class SnapshotCluster {
       this.#listeners.set(node, { routes, life, asThatProcess: AsyncLocalStorage.snapshot() });
       const link = stub<Link>({
         serveRequest: routes.serveRequest.bind(routes),
-        request: (caller, to, route, input) => this.#request({ caller, from: node, life }, to, route, input),
+        request: (caller, to, route, input, onProgress) =>
+          this.#request({ caller, from: node, life }, to, route, input, onProgress),
       });
       const events = { note: (event: OwnEvent) => this.events.push(event) };
       const parts = { ...deps, ...process, events, link, retryPausesMs: [1, 10, 100] };
@@ -130,6 +131,7 @@ export class SnapshotCluster {
     node: string,
     route: RequestRoute<Input, Output>,
     input: Input,
+    onProgress?: OnProgress,
   ): Promise<Output> {
     const never = new Promise<never>(() => undefined);
     if (life.signal.aborted) return never;
@@ -139,7 +141,7 @@ export class SnapshotCluster {
     const call = { name: route.name, from, input: decodeValue(encodeValue(input)), signal };
     try {
       listener.life.signal.throwIfAborted();
-      const answer = listener.asThatProcess(() => listener.routes.runRequest(call));
+      const answer = listener.asThatProcess(() => listener.routes.runRequest(call, onProgress));
       return route.output.parse(decodeValue(encodeValue(await unlessAborted(answer, listener.life.signal))));
     } catch (reason) {
       if (!listener.life.signal.aborted) throw AppError.from(reason);

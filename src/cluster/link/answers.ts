@@ -12,6 +12,7 @@ import type { Connections } from './connections.js';
 import {
   decodeValue,
   encodeError,
+  encodeProgress,
   encodeValue,
   FOR_NODE,
   FROM_NODE,
@@ -32,6 +33,7 @@ export interface AnswersDeps {
 }
 
 const WARNING_MS = 60_000;
+const PROGRESS_MS = 1000;
 const STATUSES: Partial<Record<ErrorCode, number>> = { invalid_argument: 403, not_found: 404 };
 const statusOf = ({ code }: AppError) => STATUSES[code] ?? 409;
 
@@ -65,10 +67,7 @@ export class Answers {
     try {
       const call = this.#accept(request, from);
       if (INPUT in request.headers) await this.#answerStream(call, request, response);
-      else {
-        const input = decodeValue(await readText(request, 'the request', MAX_VALUE_BYTES));
-        send(response, 200, encodeValue(await this.#deps.routes.runRequest({ ...call, input })));
-      }
+      else await this.#answerRequest(call, request, response);
     } catch (reason) {
       const error = this.#noteFailure(reason);
       // A broken connection tells the caller that the answer is incomplete.
@@ -116,6 +115,35 @@ export class Answers {
     });
     const input = decodeValue(Buffer.from(String(headers[INPUT] ?? ''), 'base64').toString());
     return { name: url.slice(ROUTE_PREFIX.length), from, input, signal: gone.signal };
+  }
+
+  async #answerRequest(
+    call: IncomingCall,
+    request: IncomingMessage,
+    response: ServerResponse,
+  ): Promise<void> {
+    const input = decodeValue(await readText(request, 'the request', MAX_VALUE_BYTES));
+    let unsent: string | null = null;
+    const timer = setInterval(() => {
+      if (unsent !== null) response.write(unsent);
+      unsent = null;
+    }, PROGRESS_MS).unref();
+    const finish = (status: number, json: string) => {
+      // The status has been sent with the first progress report.
+      if (response.headersSent) response.end(`${json}\n`);
+      else send(response, status, `${json}\n`);
+    };
+    try {
+      const output = await this.#deps.routes.runRequest({ ...call, input }, (doneBytes, totalBytes) => {
+        unsent = encodeProgress(doneBytes, totalBytes);
+      });
+      finish(200, encodeValue(output));
+    } catch (reason) {
+      const error = this.#noteFailure(reason);
+      finish(statusOf(error), encodeError(error));
+    } finally {
+      clearInterval(timer);
+    }
   }
 
   async #answerStream(call: IncomingCall, request: IncomingMessage, response: ServerResponse): Promise<void> {

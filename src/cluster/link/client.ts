@@ -7,15 +7,18 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { readText } from '../../lib/http-call.js';
+import { linesOf } from '../../lib/lines.js';
 import type { Connections } from './connections.js';
-import type { Address, LinkHost, RequestRoute, Route, Upload } from './link.js';
+import type { Address, LinkHost, OnProgress, RequestRoute, Route, Upload } from './link.js';
 import {
   decodeError,
+  decodeProgress,
   decodeValue,
   encodeValue,
   FOR_NODE,
   FROM_NODE,
   INPUT,
+  isEncodedError,
   MAX_VALUE_BYTES,
   ROUTE_PREFIX,
 } from './protocol.js';
@@ -49,14 +52,13 @@ export class Client {
     node: string,
     route: RequestRoute<Input, Output>,
     input: Input,
+    onProgress?: OnProgress,
   ): Promise<Output> {
     return this.#call(ctx, node, route, {
       headers: {},
       async run(sent) {
         const answer = await answerTo(sent.end(encodeValue(input)));
-        const parsed = route.output.safeParse(
-          decodeValue(await readText(answer, 'its answer', MAX_VALUE_BYTES)),
-        );
+        const parsed = route.output.safeParse(await readValue(answer, onProgress));
         if (parsed.success) return parsed.data;
         throw new AppError(
           'unavailable',
@@ -214,4 +216,21 @@ async function answerTo(sent: ClientRequest): Promise<IncomingMessage> {
   });
   if (answer.statusCode === 200) return answer;
   throw decodeError(await readText(answer, 'its answer', MAX_VALUE_BYTES), answer.statusCode);
+}
+
+/**
+ * Reads the answer to a request to its end.
+ * @throws the AppError that the other host has sent after its progress
+ */
+async function readValue(answer: IncomingMessage, onProgress: OnProgress | undefined): Promise<unknown> {
+  let last = '';
+  for await (const line of linesOf(answer, MAX_VALUE_BYTES)) {
+    if (line === null)
+      throw new AppError('unavailable', `its answer has more than ${String(MAX_VALUE_BYTES)} bytes`);
+    const progress = decodeProgress(line);
+    if (progress) onProgress?.(...progress);
+    else last = line;
+  }
+  if (isEncodedError(last)) throw decodeError(last, answer.statusCode);
+  return decodeValue(last);
 }

@@ -5,7 +5,7 @@ import { retryUntilDone } from '../../lib/retry.js';
 import { Client, unknownHost } from './client.js';
 import { clockRoute, serveClock } from './clock.js';
 import { Connections } from './connections.js';
-import type { Address, Link, LinkHost, RequestRoute, Route, Upload } from './link.js';
+import type { Address, Link, LinkHost, OnProgress, RequestRoute, Route, Upload } from './link.js';
 import { type IncomingCall, Routes } from './routes.js';
 import { listen } from './server.js';
 import type { Trust } from './trust.js';
@@ -70,12 +70,14 @@ export class HostLink extends Routes implements Link {
     node: string,
     route: RequestRoute<Input, Output>,
     input: Input,
+    onProgress?: OnProgress,
   ): Promise<Output> {
-    if (node !== this.#options.node) return this.#clientFor(node, route).request(ctx, node, route, input);
+    if (node !== this.#options.node)
+      return this.#clientFor(node, route).request(ctx, node, route, input, onProgress);
     const ended = new AbortController();
     try {
       return route.output.parse(
-        await this.runRequest(this.#ownCall(route, input, [ctx.signal, ended.signal])),
+        await this.runRequest(this.#ownCall(route, input, [ctx.signal, ended.signal]), onProgress),
       );
     } finally {
       ended.abort();

@@ -64,8 +64,14 @@ export interface Upload<Input> {
   readonly body: Readable;
 }
 
-/** Answers a request. */
-export type RequestHandler<Input, Output> = (ctx: Ctx, call: Call<Input>) => Promise<Output>;
+export type OnProgress = (doneBytes: number, totalBytes: number) => void;
+
+/** Answers a request. `reportProgress` is cheap: another host gets the newest report once a second. */
+export type RequestHandler<Input, Output> = (
+  ctx: Ctx,
+  call: Call<Input>,
+  reportProgress: OnProgress,
+) => Promise<Output>;
 
 /** Returns the answer to a stream, before or after it has read the body. The call ends when the answer ends. */
 export type StreamHandler<Input> = (ctx: Ctx, call: Call<Input> & Upload<Input>) => Promise<Readable>;
@@ -100,12 +106,13 @@ export interface LinkRoutes {
 export interface LinkCalls {
   /** Lists the other hosts, from the record cache. */
   hosts(): readonly LinkHost[];
-  /** Sends a value, and returns the answer. */
+  /** Sends a value, and returns the answer. Until then, `onProgress` gets the reports of the handler. */
   request<Input, Output>(
     ctx: Ctx,
     node: string,
     route: RequestRoute<Input, Output>,
     input: Input,
+    onProgress?: OnProgress,
   ): Promise<Output>;
   /** Sends bytes, and returns the answer as soon as it begins. The answer can still fail, and the signal ends both directions. */
   stream<Input>(ctx: Ctx, node: string, route: Route<Input>, upload: Upload<Input>): Promise<Readable>;

@@ -1,4 +1,8 @@
-/** What both sides of the link send: HTTP/1.1 over TLS 1.3, with one connection for each call. */
+/**
+ * What both sides of the link send: HTTP/1.1 over TLS 1.3, with one connection for each call. The answer to a
+ * request is lines of JSON: any number of progress reports, and then the value or the error.
+ */
+import { z } from 'zod';
 import { AppError, errorCodes } from '../../errors.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 
@@ -35,4 +39,22 @@ export function decodeError(text: string, status: number | undefined): AppError 
     errorCodes.find((known) => known === code) ?? 'unavailable',
     asText(message) || `it answered with HTTP status ${String(status)}`,
   );
+}
+
+const progressShape = z.object({ progress: z.tuple([z.number().nonnegative(), z.number().nonnegative()]) });
+
+export function encodeProgress(doneBytes: number, totalBytes: number): string {
+  return `${JSON.stringify({ progress: [doneBytes, totalBytes] })}\n`;
+}
+
+/** Reverses `encodeProgress`. Returns undefined for any other text. */
+export function decodeProgress(line: string): [doneBytes: number, totalBytes: number] | undefined {
+  return line.startsWith('{"progress":')
+    ? progressShape.safeParse(parseJson(line)).data?.progress
+    : undefined;
+}
+
+/** True for the result of `encodeError`. */
+export function isEncodedError(line: string): boolean {
+  return line.startsWith('{"error":');
 }

@@ -7,6 +7,7 @@ import { AppError } from '../../errors.js';
 import type {
   Call,
   LinkRoutes,
+  OnProgress,
   PublicRoute,
   RequestHandler,
   RequestRoute,
@@ -31,7 +32,7 @@ export interface ServedPublicRoute {
 
 /** The table of routes. Its methods that run a handler throw `unavailable` if there is none, and `invalid_argument` for a wrong input. */
 export class Routes implements LinkRoutes {
-  readonly #requests = new Map<string, (call: IncomingCall) => Promise<unknown>>();
+  readonly #requests = new Map<string, (call: IncomingCall, onProgress: OnProgress) => Promise<unknown>>();
   readonly #streams = new Map<string, (call: IncomingCall, body: Readable) => Promise<Readable>>();
   readonly #tunnels = new Map<string, (call: IncomingCall) => Promise<Duplex>>();
   readonly #public = new Map<string, ServedPublicRoute>();
@@ -41,7 +42,9 @@ export class Routes implements LinkRoutes {
     route: RequestRoute<Input, Output>,
     handler: RequestHandler<Input, Output>,
   ): void {
-    add(ctx, this.#requests, route.name, (call) => handler(contextOf(ctx, call), check(route, call)));
+    add(ctx, this.#requests, route.name, (call, onProgress) =>
+      handler(contextOf(ctx, call), check(route, call), onProgress),
+    );
   }
 
   serveStream<Input>(ctx: Ctx, route: Route<Input>, handler: StreamHandler<Input>): void {
@@ -58,8 +61,8 @@ export class Routes implements LinkRoutes {
     add(ctx, this.#public, route.path, { ctx, route });
   }
 
-  async runRequest(call: IncomingCall): Promise<unknown> {
-    return find(this.#requests, call)(call);
+  async runRequest(call: IncomingCall, onProgress: OnProgress = () => undefined): Promise<unknown> {
+    return find(this.#requests, call)(call, onProgress);
   }
 
   async runStream(call: IncomingCall, body: Readable): Promise<Readable> {

@@ -20,7 +20,7 @@ import { planTargetRecord } from '../../volumes/requests/creation.js';
 import { rejectIfDuplicateNode, volumeInUseError } from '../../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
 import { flushVolume } from './flush.js';
-import { runPass } from './receiver.js';
+import { passRoute } from './receiver.js';
 import { Stalls } from './stalls.js';
 
 /** A move, as its old host sees it. */
@@ -123,8 +123,8 @@ export class Departures {
     try {
       await this.#requireData(volume);
       await targets.startKeeper(ctx);
-      const request = { node: to.node, pool: to.pool, operation, volume: departure.volume, isLast };
-      const generation = await runPass(ctx, link, request, progress);
+      const request = { pool: to.pool, operation, volume: departure.volume, isLast };
+      const generation = await link.request(ctx, to.node, passRoute, request, progress);
       this.#stalls.forget(operation);
       return generation;
     } catch (cause) {

@@ -1,12 +1,11 @@
 /** The new host's part while a move copies: it pulls the data, and tells the host of the operation how far it is. */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
-import { type Ctx, withDeadline } from '../../context.js';
+import { type Ctx } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
 import type { Offer } from '../../dataplane/pools/transfers.js';
 import { AppError } from '../../errors.js';
-import { isAborted, sleep } from '../../lib/sleep.js';
-import type { LinkCalls, RequestRoute } from '../../cluster/link/link.js';
+import type { RequestRoute } from '../../cluster/link/link.js';
 import { checkScheduleOfMove } from '../snapshots/schedule-limits.js';
 import { isAt, withCutoverReplica } from '../../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../../volumes/records/volume.js';
@@ -27,71 +26,21 @@ const passShape = z.object({
 /** Asks the new host for one pass. */
 export type PassRequest = z.infer<typeof passShape>;
 
-type Counts = readonly [doneBytes: number, totalBytes: number];
-
 /** Answers with the generation of the new replica. */
-const passRoute: RequestRoute<PassRequest, number> = {
+export const passRoute: RequestRoute<PassRequest, number> = {
   name: 'move-pass',
   action: 'copy the volume to',
   input: passShape,
   output: z.int().positive(),
 };
 
-/** Takes the ID of an operation. */
-const progressRoute: RequestRoute<string, Counts | null> = {
-  name: 'move-progress',
-  action: 'read the progress of the move on',
-  input: z.string(),
-  output: z.tuple([z.number(), z.number()]).nullable(),
-};
-
-const PROGRESS_MS = 1000;
-const ANSWER_MS = 5000;
-
 /** Lets any host, also this one, move volumes into the pools of this host. */
 export function servePasses(ctx: Ctx, deps: MoveDeps, remains: MoveRemains): void {
-  const counts = new Map<string, Counts>();
-  deps.link.serveRequest(ctx, progressRoute, (_caller, { input }) =>
-    Promise.resolve(counts.get(input) ?? null),
-  );
-  deps.link.serveRequest(ctx, passRoute, async (caller, { input }) => {
+  deps.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
     // The pool may still have the old data of an earlier move.
     await remains.settle(caller, input.volume, deps.isSharedPool(input.pool) ? input.pool : undefined);
-    return remains.duringPass(caller, input.volume.id, () =>
-      receive(caller, deps, input, (...now) => counts.set(input.operation, now)).finally(() => {
-        counts.delete(input.operation);
-      }),
-    );
+    return remains.duringPass(caller, input.volume.id, () => receive(caller, deps, input, reportProgress));
   });
-}
-
-/**
- * Lets the new host run one pass, and waits for its end.
- * @returns the generation of the new replica
- */
-export async function runPass(
-  ctx: Ctx,
-  link: Pick<LinkCalls, 'request'>,
-  { node, ...request }: PassRequest & { readonly node: string },
-  progress: Progress,
-): Promise<number> {
-  const ended = new AbortController();
-  const following = { ...ctx, signal: AbortSignal.any([ctx.signal, ended.signal]) };
-  const follow = async () => {
-    for (;;) {
-      await sleep(PROGRESS_MS, following.signal);
-      if (isAborted(following.signal)) return;
-      const asking = link.request(withDeadline(following, ANSWER_MS), node, progressRoute, request.operation);
-      const counts = await asking.catch(() => null);
-      if (counts !== null) progress(...counts);
-    }
-  };
-  void follow();
-  try {
-    return await link.request(ctx, node, passRoute, request);
-  } finally {
-    ended.abort();
-  }
 }
 
 async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress: Progress): Promise<number> {

@@ -119,8 +119,8 @@ export class RollbackReplicas {
   /** Lets the host of an operation call the methods. */
   serve(ctx: Ctx, link: LinkRoutes): void {
     for (const method of ['prepare', 'replace', 'discard'] as const)
-      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }) =>
-        this[method](caller, input, () => undefined),
+      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }, reportProgress) =>
+        this[method](caller, input, reportProgress),
       );
   }
 

@@ -227,7 +227,7 @@ async function endExclusiveHold(ctx: Ctx, { records }: RollbackDeps, rollback: R
   });
 }
 
-/** Calls a method of `RollbackReplicas` on the host with the data of a volume. Only this host reports progress. */
+/** Calls a method of `RollbackReplicas` on the host with the data of a volume. */
 async function onStoringHost(
   ctx: Ctx,
   { link, node, records, replicas }: RollbackDeps,
@@ -238,11 +238,11 @@ async function onStoringHost(
   const input = { operation: rollback.id, volume: name, snapshot, keepAs, project };
   const volume: VolumeRecord | null = await records.fetch(ctx, name);
   const host = (volume && storingNode(volume)) ?? node;
-  if (host === node)
-    return replicas[method](ctx, input, (doneBytes, totalBytes) => {
-      rollback.reportProgress(doneBytes, totalBytes);
-    });
-  return link.request(ctx, host, rollbackRoutes[method], input).catch((cause: unknown) => {
+  const progress = (doneBytes: number, totalBytes: number) => {
+    rollback.reportProgress(doneBytes, totalBytes);
+  };
+  if (host === node) return replicas[method](ctx, input, progress);
+  return link.request(ctx, host, rollbackRoutes[method], input, progress).catch((cause: unknown) => {
     if (!hasCode(cause, 'unavailable') || records.isOfCluster(host)) throw cause;
     const text = `volume ${name} is stored on host ${records.nodeName(host)}, which was removed from the cluster`;
     throw new AppError('conflict', text, { cause });

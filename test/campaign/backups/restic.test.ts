@@ -68,7 +68,7 @@ beforeAll(async () => {
   const link = stub<Link>({
     hosts: () => [],
     serveRequest(_ctx, route, handler) {
-      isRunning = (input) => handler(ctx, { from: 'n1', input: route.input.parse(input) });
+      isRunning = (input) => handler(ctx, { from: 'n1', input: route.input.parse(input) }, () => undefined);
     },
     request: async (_ctx, _node, route, input) => route.output.parse(await isRunning(input)),
   });

@@ -4,7 +4,6 @@ import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';
 import type { Progress } from '../../../dataplane/pools/snapshots.js';
 import { asObject } from '../../../lib/json.js';
-import { sleep } from '../../../lib/sleep.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { PlacedCopy } from '../../snapshots/private-snapshots.js';
 import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
@@ -47,16 +46,6 @@ const uploadRoute: RequestRoute<Upload & AttemptKey, Backup> = {
   output: backupShape,
 };
 
-type Done = readonly [doneBytes: number, totalBytes: number];
-
-const progressRoute: RequestRoute<AttemptKey, Done | null> = {
-  name: 'backup-progress',
-  action: 'follow the backup on',
-  input: attemptKey,
-  output: z.tuple([z.number(), z.number()]).nullable(),
-  timeoutMs: 10_000,
-};
-
 const labelsRoute: RequestRoute<string, DockerFacts> = {
   name: 'backup-labels',
   action: 'read the labels of a volume on',
@@ -65,20 +54,11 @@ const labelsRoute: RequestRoute<string, DockerFacts> = {
   timeoutMs: 30_000,
 };
 
-const PROGRESS_MS = 1000;
-
 /** Lets the backups of all hosts upload the copies on this one. */
 export function serveUploads(life: Ctx, deps: MakingDeps): void {
   const { engine, link, records } = deps;
-  const progress = new Map<string, Done>();
-  const idOf = ({ attempt, volume }: AttemptKey) => `${attempt} ${volume.id}`;
-  link.serveRequest(life, uploadRoute, (ctx, { input }) =>
-    uploadHere(ctx, deps, input, (...done) => progress.set(idOf(input), done)).finally(() =>
-      progress.delete(idOf(input)),
-    ),
-  );
-  link.serveRequest(life, progressRoute, (_ctx, { input }) =>
-    Promise.resolve(progress.get(idOf(input)) ?? null),
+  link.serveRequest(life, uploadRoute, (ctx, { input }, reportProgress) =>
+    uploadHere(ctx, deps, input, reportProgress),
   );
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
     const { Labels, Options, Status } = asObject(await engine.inspect(ctx, 'volumes', input));
@@ -107,27 +87,13 @@ export async function findDockerFacts(
 }
 
 /** Lets the host with a copy upload it. */
-export async function uploadCopy(
+export function uploadCopy(
   ctx: Ctx,
   { link }: MakingDeps,
   { key, node, ...upload }: PlacedCopy & Upload,
   progress: Progress,
 ): Promise<Backup> {
-  const ended = new AbortController();
-  const following = { ...ctx, signal: ended.signal };
-  const follow = async () => {
-    while (!ended.signal.aborted) {
-      const done = await link.request(following, node, progressRoute, key).catch(() => null);
-      if (done) progress(...done);
-      await sleep(PROGRESS_MS, ended.signal);
-    }
-  };
-  void follow();
-  try {
-    return await link.request(ctx, node, uploadRoute, { ...key, ...upload });
-  } finally {
-    ended.abort();
-  }
+  return link.request(ctx, node, uploadRoute, { ...key, ...upload }, progress);
 }
 
 async function uploadHere(

@@ -171,6 +171,25 @@ describe.each([
       expect(await caller().request(ctx, 'n2', greet, 'grüezi')).toBe(`grüezi, ${node}`);
     });
 
+    it('gets the progress of a request, and then its answer or its error', async () => {
+      const gates = { value: Promise.withResolvers<number[]>(), error: Promise.withResolvers<number[]>() };
+      two.serveRequest(ctx, greet, async (_ctx, { input }, reportProgress) => {
+        reportProgress(1, 4);
+        await gates[input as keyof typeof gates].promise;
+        if (input === 'error') throw new AppError('no_space', 'its pool is full');
+        return 'done';
+      });
+      const ask = (outcome: keyof typeof gates) =>
+        caller().request(ctx, 'n2', greet, outcome, (...progress) => {
+          gates[outcome].resolve(progress);
+        });
+      expect(await Promise.allSettled([ask('value'), ask('error')])).toMatchObject([
+        { value: 'done' },
+        { reason: { code: 'no_space' } },
+      ]);
+      expect(await gates.value.promise).toEqual([1, 4]);
+    });
+
     it('gets the code of an error', async () => {
       const fail = () => Promise.reject(new AppError('no_space', 'its pool is full'));
       two.serveRequest(ctx, greet, fail);

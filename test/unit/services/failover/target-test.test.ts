@@ -25,7 +25,7 @@ async function isCutOff(situation: Partial<typeof CUT_OFF>): Promise<boolean> {
   // The casts: one handler loses the types of the routes.
   const link: TargetTestDeps['link'] = {
     serveRequest: (_life, _route, handler) => {
-      answer = (input) => handler(ctx, { input } as never);
+      answer = (input) => handler(ctx, { input } as never, () => undefined);
     },
     request: (_ctx, _node, _route, input) =>
       isStandbyAway ? Promise.reject(new AppError('unavailable', 'no answer')) : (answer(input) as never),

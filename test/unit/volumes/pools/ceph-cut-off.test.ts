@@ -47,7 +47,7 @@ class Host {
     const link = stub<Link>({
       // The casts: the map loses the types of each route.
       serveRequest: (_life, { name }, handler) => {
-        this.#handlers.set(name, (input) => handler(ctx, { input } as never));
+        this.#handlers.set(name, (input) => handler(ctx, { input } as never, () => undefined));
       },
       request: (_ctx, _node, { name }, input) =>
         two.finds.isAway ? late() : (two.#handlers.get(name)?.(input) as never),
