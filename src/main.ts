@@ -6,14 +6,13 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
-import { identifyEngineRun } from './docker/engine-run.js';
 import { AppError } from './errors.js';
-import { BootHold } from './services/failover/takeover/boot-hold.js';
 import { armFailPoints } from './lib/fail-points.js';
 import { noteRejectedSettings } from './lib/rejected-settings.js';
 import { sleep } from './lib/sleep.js';
 import { registerCommand, unregisterCommand } from './app/startup/command.js';
 import { mountDataDirectory } from './app/startup/data-directory.js';
+import { loadServices } from './services/list.js';
 import { createVolumeDriver } from './volumes/driver/server.js';
 
 /**
@@ -42,8 +41,12 @@ const view = (hostPath: string) => HOST_ROOT + hostPath;
 async function readSettings() {
   const { parseConfig } = await import('./config/config.js');
   const { createLog } = await import('./log.js');
+  const declared = await Promise.all(services.flatMap((service) => service.settings?.() ?? []));
   try {
-    const config = parseConfig(env);
+    const config = parseConfig(
+      env,
+      declared.flatMap(({ settings }) => settings),
+    );
     return { config, log: createLog(config.logLevel) };
   } catch (reason) {
     const { message } = AppError.from(reason);
@@ -70,6 +73,9 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   });
 }
 
+const services = await loadServices();
+const bootTasks = await Promise.all(services.flatMap((service) => service.boot?.() ?? []));
+
 // New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable` fail.
 const accepted = readAcceptedSettings(ACCEPTED_SETTINGS, env);
 const { dataDirectory, dockerSocket, registersCommand } = accepted ?? (await readSettings()).config;
@@ -78,20 +84,23 @@ const { dataDirectory, dockerSocket, registersCommand } = accepted ?? (await rea
 void noteRejectedSettings(view, null).catch(() => undefined);
 // The start repeats this, and reports a failure.
 const mounting = mountDataDirectory(view, dataDirectory).catch(() => undefined);
-const holding = mounting.then(() => new BootHold(view).hold(identifyEngineRun(view, dockerSocket)));
+const booting = bootTasks.map(({ boot }) => ({
+  purpose: boot.purpose,
+  done: mounting.then(() => boot.run(view, dockerSocket)),
+}));
 const registering = registersCommand ? registerCommand(view, COMMAND) : unregisterCommand(view);
 const endsBy = (uptimeMs: number, ...work: Promise<void>[]) =>
   Promise.race([
     Promise.allSettled(work).then(() => true),
     sleep(Math.max(0, uptimeMs - performance.now())).then(() => false),
   ]);
-await endsBy(LISTEN_BY_MS, holding, registering);
+await endsBy(LISTEN_BY_MS, mounting, registering, ...booting.map(({ done }) => done));
 
 const driver = createVolumeDriver();
 await driver.listen(SOCKET);
 const startMs = Math.round(performance.now());
-// Loading the packages would take the remaining time away from a slow hold.
-const isHoldLate = !(await endsBy(LAST_TRY_MS, holding));
+// Loading the packages would take the remaining time away from a slow boot task.
+const isInTime = await Promise.all(booting.map(({ done }) => endsBy(LAST_TRY_MS, done)));
 
 const { config, log } = await readSettings();
 log.info({ socket: SOCKET, startMs }, 'listening');
@@ -99,13 +108,13 @@ process.on('unhandledRejection', (err) => {
   log.fatal({ err }, 'unexpected error: the plugin stops, and the Docker engine restarts it');
   process.exit(70);
 });
-if (isHoldLate)
-  log.warn(
-    'this host is too slow to keep Docker from starting containers that may have failed over: reduce its load during a boot',
-  );
-holding.catch((err: unknown) => {
-  log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
-});
+for (const [index, { purpose, done }] of booting.entries()) {
+  if (isInTime[index] !== true)
+    log.warn(`this host is too slow to ${purpose}: reduce its load during a boot`);
+  done.catch((err: unknown) => {
+    log.warn({ err }, `cannot ${purpose}`);
+  });
+}
 registering.catch((reason: unknown) => {
   log.warn(AppError.from(reason).message);
 });
@@ -117,6 +126,7 @@ if (accepted === null)
 const { StartingService } = await import('./volumes/requests/starting-service.js');
 const { createRouter } = await import('./volumes/driver/router.js');
 const { startApp } = await import('./app/app.js');
+const plugins = await Promise.all(services.map(async (one) => (await one.plugin()).plugin));
 
 const service = new StartingService();
 const app = startApp(config, service, {
@@ -124,6 +134,7 @@ const app = startApp(config, service, {
   hostRoot: HOST_ROOT,
   mountRoot: '/mnt/openebs',
   appDirectory: '/app',
+  services: plugins,
   restart(why) {
     log.error({ why }, 'the plugin stops, and the Docker engine restarts it');
     stop();

@@ -8,21 +8,13 @@ import { AppError, type ErrorCode } from '../errors.js';
 import type { Log } from '../log.js';
 import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
-import { addBackupRunRoutes, type BackupRunRouteDeps } from './routes/backup-runs.js';
-import { addBackupWatchRoutes, type BackupWatchRouteDeps } from './routes/backup-watch.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
-import { addMoveRoutes, type MoveRouteDeps } from './routes/moves.js';
-import { addImportRoutes, type ImportRouteDeps } from './routes/imports.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
 import { addPoolRoutes, type PoolRouteDeps } from './routes/pools.js';
-import { addProjectRoutes, type ProjectRouteDeps } from './routes/projects.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
-import { addRepositoryRoutes, type RepositoryRouteDeps } from './routes/repositories.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
-import { addRestoreRoutes, type RestoreRouteDeps } from './routes/restores.js';
-import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
 import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
 import { addWorkloadRoutes, type WorkloadRouteDeps } from './routes/workloads.js';
@@ -39,27 +31,13 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly trashRequests?: TrashRequests;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly importRoutes?: ImportRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly resizes?: ResizeRequests;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly snapshotRoutes?: SnapshotRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly moveRoutes?: MoveRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly backupWatchRoutes?: BackupWatchRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly poolRoutes?: PoolRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly projectRoutes?: ProjectRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly repositoryRoutes?: RepositoryRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly backupRunRoutes?: BackupRunRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly restoreRoutes?: RestoreRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly workloadRoutes?: WorkloadRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly addServiceRoutes?: (app: Express) => void;
   readonly log: Log;
 }
 
@@ -113,8 +91,7 @@ export function createRouter(deps: AdminDeps): Express {
       throw refusal;
     });
   addOptionalRoutes(app, deps);
-  addTransferRoutes(app, deps);
-  addBackupRoutes(app, deps);
+  deps.addServiceRoutes?.(app);
   if (deps.workloadRoutes) addWorkloadRoutes(app, deps.workloadRoutes);
   if (deps.requests) addClusterRoutes(app, deps.requests);
   else
@@ -128,22 +105,8 @@ export function createRouter(deps: AdminDeps): Express {
   return app;
 }
 
-function addBackupRoutes(app: Express, deps: AdminDeps): void {
-  if (deps.backupRunRoutes) addBackupRunRoutes(app, deps.backupRunRoutes);
-  if (deps.repositoryRoutes) addRepositoryRoutes(app, deps.repositoryRoutes);
-  if (deps.backupWatchRoutes) addBackupWatchRoutes(app, deps.backupWatchRoutes);
-  if (deps.restoreRoutes) addRestoreRoutes(app, deps.restoreRoutes);
-}
-
-function addTransferRoutes(app: Express, deps: AdminDeps): void {
-  if (deps.moveRoutes) addMoveRoutes(app, deps.moveRoutes);
-  if (deps.importRoutes) addImportRoutes(app, deps.importRoutes);
-}
-
 function addOptionalRoutes(app: Express, deps: AdminDeps): void {
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
-  if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
-  if (deps.projectRoutes) addProjectRoutes(app, deps.projectRoutes);
   if (deps.placement) addPlacementRoutes(app, deps.placement);
   if (deps.poolRoutes) addPoolRoutes(app, deps.poolRoutes);
   if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);

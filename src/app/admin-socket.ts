@@ -24,7 +24,10 @@ import type { VolumeView } from '../volumes/requests/volume-service.js';
 import { queryIo } from '../volumes/space/io-query.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
-import type { LongWork } from './long-work.js';
+import type { Services } from './services.js';
+import type { ResizeRequests } from '../admin/routes/resize.js';
+import type { OwnEvents } from '../docker/own-events.js';
+import { plugin as snapshots } from '../services/snapshots/plugin.js';
 
 /** The parts that the routes of every plugin need, also of one that only lists its volumes. */
 export interface AdminParts {
@@ -39,7 +42,9 @@ export interface Serving {
   readonly clustering: Clustering;
   readonly nodeRequests: NodeRequests;
   readonly trashRequests: TrashRequests;
-  readonly longWork: LongWork;
+  readonly resizes: ResizeRequests;
+  readonly events: OwnEvents;
+  readonly services: Services;
 }
 
 /** Why the plugin only lists its volumes. */
@@ -73,7 +78,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     volumes: () => listVolumes(volumes.service.inspectAll(), volumes.deps),
     forget: (volume) => forgetVolume(ctx, records, volume),
     update: ({ volume, options }) =>
-      updateVolume(ctx, records, volume, options, serving?.longWork.snapshots.checkSchedule),
+      updateVolume(ctx, records, volume, options, serving?.services.apiOf(snapshots).checkSchedule),
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
@@ -90,31 +95,13 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
 }
 
 function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<AdminDeps> {
-  const { node, records } = mode.longWork.failover;
   return {
     requests: mode.clustering.requests,
     neighbours: mode.clustering.neighbours,
     nodeRequests: mode.nodeRequests,
     trashRequests: mode.trashRequests,
-    importRoutes: { ctx, imports: mode.longWork.imports },
-    resizes: mode.longWork.resizes,
-    snapshotRoutes: {
-      ctx,
-      operations: parts.cluster.operations,
-      snapshots: mode.longWork.snapshots.service,
-      rollbacks: mode.longWork.rollbacks,
-    },
-    moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
-    projectRoutes: {
-      ctx,
-      projects: mode.longWork.projects,
-      projectMoves: mode.longWork.projectMoves,
-      failovers: () => ({ host: records.nodeName(node), failovers: mode.longWork.protection.views() }),
-    },
-    backupRunRoutes: mode.longWork.backupRuns.routes,
-    repositoryRoutes: mode.longWork.backups.repositoryRoutes,
-    backupWatchRoutes: { ctx, ...mode.longWork.watch },
-    restoreRoutes: { ctx, restores: mode.longWork.restores },
+    resizes: mode.resizes,
+    addServiceRoutes: mode.services.routes,
     placement: parts.volumes.scheduling,
     poolRoutes: poolRoutesOf(ctx, parts, mode),
     workloadRoutes: workloadRoutesOf(ctx, parts),
@@ -133,10 +120,10 @@ function workloadRoutesOf(ctx: Ctx, { cluster, host }: AdminParts): WorkloadRout
   };
 }
 
-function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork }: Serving): PoolRouteDeps {
+function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { events }: Serving): PoolRouteDeps {
   return {
     ctx,
-    events: longWork.events,
+    events,
     pools: volumes.pools,
     cephPools: volumes.cephPools,
     importImage: volumes.importImage,

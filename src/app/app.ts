@@ -12,7 +12,9 @@ import { openAdminSocket } from './admin-socket.js';
 import { type Background, startBackground } from './background/background.js';
 import { type ClusterState, openClusterState } from './cluster-state.js';
 import { explain, type Host, openHost, type PluginProcess } from './host.js';
-import { startLongWork } from './long-work.js';
+import { buildCore } from './core.js';
+import { startOperations } from './operations.js';
+import { startServices } from './services.js';
 import type { Maintenance } from './background/maintenance.js';
 import { returnMemory } from './background/memory.js';
 import { createNodeRequests } from '../cluster/requests/nodes.js';
@@ -35,7 +37,7 @@ import type { StartingService } from '../volumes/requests/starting-service.js';
 import type { TrashService } from '../volumes/trash/trash-service.js';
 
 /** Where the plugin's process runs. */
-export interface AppEnvironment extends Pick<PluginProcess, 'appDirectory' | 'restart'> {
+export interface AppEnvironment extends Pick<PluginProcess, 'appDirectory' | 'restart' | 'services'> {
   readonly log: Log;
   /** Directory where this process sees the files of the host. */
   readonly hostRoot: string;
@@ -63,7 +65,7 @@ interface Running {
 
 /** Starts the application in the background and retries until it works. Until then, `service` answers the calls. */
 export function startApp(config: Config, service: StartingService, environment: AppEnvironment): App {
-  const { appDirectory, hostRoot, log, mountRoot, restart } = environment;
+  const { appDirectory, hostRoot, log, mountRoot, restart, services } = environment;
   const stopping = new AbortController();
   const ctx: Ctx = { log, signal: stopping.signal, requestId: 'start' };
   let running: Running | null = null;
@@ -77,7 +79,17 @@ export function startApp(config: Config, service: StartingService, environment: 
   });
   const hostChecks = new HostChecks(paths);
   service.checksHost((caller) => hostChecks.require(caller));
-  const plugin = { config, paths, hostView, poolMounts, hostChecks, appDirectory, service, restart };
+  const plugin = {
+    config,
+    paths,
+    hostView,
+    poolMounts,
+    hostChecks,
+    appDirectory,
+    service,
+    services,
+    restart,
+  };
   void retryUntilDone(ctx, 'start', async () => {
     running = await start(ctx, plugin);
     dropForeignMounts(ctx, paths);
@@ -126,8 +138,11 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   service.waitsForImage(() => host.engine.imageState() === 'importing');
   service.ready(volumes.service);
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
-  const longWork = startLongWork(ctx, { host, cluster, trashRequests, driver: service }, volumes);
-  background = startBackground(ctx, { plugin, host, cluster, volumes, longWork });
+  const parts = { host, cluster, volumes, trashRequests, driver: service };
+  const core = buildCore(parts);
+  const services = startServices(ctx, core, plugin.services);
+  const { relieveLostHosts, resizes } = startOperations(ctx, parts, core, services.kinds);
+  background = startBackground(ctx, { plugin, host, cluster, volumes, core, services, relieveLostHosts });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.
   if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
@@ -137,7 +152,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     state: cluster.state,
     operations: cluster.operations,
   });
-  const serving = { clustering, nodeRequests, trashRequests, longWork };
+  const serving = { clustering, nodeRequests, trashRequests, resizes, events: core.events, services };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }
 

@@ -27,6 +27,7 @@ import { connectState, type SharedState } from './startup/shared-state.js';
 import type { StartingService } from '../volumes/requests/starting-service.js';
 import { createRepairLog, type RepairLog } from '../volumes/upkeep/repair-log.js';
 import { stopWritesBelowState } from './hidden-state.js';
+import type { ServicePlugin } from '../services/service.js';
 
 /** What stays the same for all attempts to start. */
 export interface PluginProcess {
@@ -39,6 +40,7 @@ export interface PluginProcess {
   readonly appDirectory: string;
   /** Answers Docker's calls, also while the plugin starts. */
   readonly service: StartingService;
+  readonly services: readonly ServicePlugin[];
   /** Shuts this process down; the engine then starts a new one. */
   readonly restart: (why: string) => void;
 }

@@ -58,8 +58,6 @@ export interface Config extends VolumeConfig {
   readonly etcd: EtcdConfig;
   /** Whether hosts of the cluster can use each other's Docker engine. */
   readonly clusterApi: boolean;
-  /** How long the projects of this host do not fail over after its plugin has stopped. 0: no longer than after a failure. */
-  readonly failoverPauseMs: number;
   readonly syslog: { readonly to: Syslog; readonly caFile: string | undefined };
   /** Null: only the admin socket serves the metrics. */
   readonly metricsListen: ListenAddress | null;
@@ -75,6 +73,22 @@ export interface Config extends VolumeConfig {
   readonly registry: { readonly closeMode: 'hand-over' | 'withdraw' };
   readonly consul: ConsulConfig;
   readonly nodeLabels: Readonly<Record<string, string>>;
+  /** The values of the services' settings, by name. Read them with `settingOf`. */
+  readonly ofServices: Readonly<Record<string, unknown>>;
+}
+
+/** A setting that belongs to a service. */
+export interface Setting<T> {
+  readonly name: string;
+  readonly type: z.ZodType<T>;
+}
+
+/** Returns the value of a setting that was given to `parseConfig`. */
+export function settingOf<T>({ ofServices }: Config, { name }: Setting<T>): T {
+  if (!Object.hasOwn(ofServices, name))
+    throw new AppError('internal', `no service has declared the setting ${name}`);
+  // The cast: the type of this setting has made the value.
+  return ofServices[name] as T;
 }
 
 interface EtcdConfig {
@@ -118,8 +132,6 @@ interface VolumeConfig {
   readonly vsmIdleMs: number;
   /** 0 means that there is no trash. */
   readonly trashKeepMs: number;
-  /** For how long a scheduled backup may hold the writers of a volume. */
-  readonly backupMaxHoldMs: number;
   /** How long the heartbeat outlives a host that fails. */
   readonly heartbeatMs: number;
   /** How long the heartbeat of a host must have been gone before others take over. With `heartbeatMs`, it adds up to FAILOVER_AFTER. */
@@ -137,7 +149,7 @@ const optional = <T>(read: (value: string) => T) => text((value) => (value === '
 const listenAddressOrNone = text((value) => (value === 'none' ? null : listenAddress(value)));
 const file = optional(varLib);
 
-function readSettings(read: Read): Config {
+function readSettings(read: Read, ofServices: readonly Setting<unknown>[]): Config {
   return {
     logLevel: read('LOG_LEVEL', z.enum(logLevels)),
     nodeId: read(
@@ -150,7 +162,6 @@ function readSettings(read: Read): Config {
     cluster: read('CLUSTER', z.enum(['etcd', 'none'])),
     etcd: readEtcd(read),
     clusterApi: read('CLUSTER_API', z.enum(['off', 'on'])) === 'on',
-    failoverPauseMs: read('FAILOVER_PAUSE', duration('5s', '365d', '0')),
     syslog: { to: read('SYSLOG', text(syslog)), caFile: read('SYSLOG_CA_FILE', file) },
     metricsListen: read('METRICS_LISTEN', listenAddressOrNone),
     memberGraceMs: read('MEMBER_GRACE', duration('5s', '30d')),
@@ -179,6 +190,7 @@ function readSettings(read: Read): Config {
       keyFile: read('CONSUL_KEY_FILE', file),
     },
     nodeLabels: read('NODE_LABELS', text(labels)),
+    ofServices: Object.fromEntries(ofServices.map(({ name, type }) => [name, read(name, type)])),
   };
 }
 
@@ -216,7 +228,6 @@ function readVolumeSettings(read: Read): VolumeConfig {
     drainTimeoutMs: read('DRAIN_TIMEOUT', duration('1s', '1h')),
     vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
     trashKeepMs: read('TRASH_KEEP', duration('1s', '365d', '0')),
-    backupMaxHoldMs: read('BACKUP_MAX_HOLD', duration('1s', '1d')),
     ...splitFailoverTime(read('FAILOVER_AFTER', duration('5s', '365d'))),
   };
 }
@@ -295,16 +306,20 @@ function* metricsConflictsIn({ etcd, metricsListen, targetPorts }: Config): Gene
  * Reads all settings. An empty value means the default: `docker plugin set NAME=` leaves an empty value.
  * @throws AppError `invalid_argument` that names all wrong settings together
  */
-export function parseConfig(env: Readonly<Record<string, string | undefined>>): Config {
+export function parseConfig(
+  env: Readonly<Record<string, string | undefined>>,
+  ofServices: readonly Setting<unknown>[] = [],
+): Config {
   const issues: { message: string; path: [string] }[] = [];
-  const config = readSettings((name, type) => {
+  const read: Read = (name, type) => {
     const given = env[name]?.trim() ?? '';
     const parsed = type.safeParse(given === '' ? settings[name]?.[0] : given);
     if (parsed.success) return parsed.data;
     issues.push(...parsed.error.issues.map(({ message }): (typeof issues)[0] => ({ message, path: [name] })));
     // Nobody uses this value: any issue ends in an error.
     return undefined as never;
-  });
+  };
+  const config = readSettings(read, ofServices);
   if (issues.length === 0)
     for (const [name, message] of [
       ...conflictsIn(config),

@@ -10,8 +10,13 @@ export interface MetricGroup<Source> {
   /** Help by name. A name that ends in `_total` is a counter, any other a gauge. Counters start at 0 with each process. */
   readonly metrics: Readonly<Record<string, string>>;
   /** Values by part. Their names are those of the metrics, without `prefix` and `_total`. */
-  readonly read: (source: Source) => Readonly<Record<string, Values | undefined>>;
+  read(source: Source): Readonly<Record<string, Values | undefined>>;
   readonly prefix: string;
+}
+
+/** Returns a group that reads this source, whatever a scrape gives it. */
+export function readingFrom<Source>(source: Source, group: MetricGroup<Source>): MetricGroup<unknown> {
+  return { ...group, read: () => group.read(source) };
 }
 
 /** Converts the statistics of each part to its values. */

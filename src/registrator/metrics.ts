@@ -10,8 +10,6 @@ import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { PoolSpace } from '../dataplane/pools/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
-import type { VolumeRecord } from '../cluster/state/records.js';
-import type { BackupHealth } from '../volumes/records/backup-health.js';
 import type { Use } from '../volumes/space/volume-use.js';
 import { type ClusterFacts, clusterGroups } from './cluster-metrics.js';
 import type { PolicyCall } from './evaluation.js';
@@ -35,12 +33,15 @@ export interface Metrics {
  * Creates the metrics in a registry of their own.
  * @param read called once per scrape
  */
-export function createMetrics(read: () => MetricsSource): Metrics {
+export function createMetrics(
+  read: () => MetricsSource,
+  ofServices: readonly MetricGroup<unknown>[] = [],
+): Metrics {
   const registry = new Registry();
   const contentType: string = registry.contentType;
   const event = createEventMetrics(registry);
   const evaluated = createEvaluationMetrics(registry);
-  const updates = groups.flatMap((group) => createUpdates(registry, group));
+  const updates = [...groups, ...ofServices].flatMap((group) => createUpdates(registry, group));
   return {
     event,
     evaluated,
@@ -126,12 +127,6 @@ export interface MetricsSource {
   readonly volumes?: readonly Use[];
   readonly pools?: Readonly<Record<string, PoolSpace>>;
   readonly unmountedPools?: readonly string[];
-  /** By the names of the volumes that this host stores. */
-  readonly snapshots?: Readonly<Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>>>;
-  /** By the names of the volumes of all hosts, so that a host that is down does not take its alerts with it. */
-  readonly backups?: Readonly<Record<string, BackupHealth>>;
-  /** The projects of all hosts that have asked for failover. */
-  readonly failovers?: readonly { readonly state: string }[];
 }
 
 interface Scrape extends MetricsSource {
@@ -139,7 +134,8 @@ interface Scrape extends MetricsSource {
   readonly eventLoopLagMs: number;
 }
 
-function createUpdates(registry: Registry, { label, metrics, read, prefix }: MetricGroup<Scrape>) {
+function createUpdates(registry: Registry, group: MetricGroup<Scrape>) {
+  const { label, metrics, prefix } = group;
   return Object.entries(metrics).map(([name, help]) => {
     const labelNames = label === undefined ? [] : [label];
     const options = { name: `${prefix}${name}`, help, labelNames, registers: [registry] };
@@ -148,7 +144,7 @@ function createUpdates(registry: Registry, { label, metrics, read, prefix }: Met
       metric.reset();
       // reset() sets a metric without labels to 0. If there is no value, the metric has to be absent instead.
       if (label === undefined) metric.remove();
-      for (const [part, values] of Object.entries(read(source))) {
+      for (const [part, values] of Object.entries(group.read(source))) {
         const value = values?.[name.replace(/_total$/, '')];
         if (value !== undefined) metric.inc(label === undefined ? {} : { [label]: part }, Number(value));
       }
@@ -193,42 +189,6 @@ const groups: readonly MetricGroup<Scrape>[] = [
       ),
   },
   {
-    prefix: 'openebs_volume_',
-    label: 'volume',
-    metrics: {
-      snapshots: 'Number of snapshots of each volume that this host stores.',
-      last_snapshot_time_seconds:
-        'Time of its last snapshot, in seconds since 1970. If it is older than its schedule allows, see `docker openebs status`.',
-      snapshot_skipped: '1 while its schedule skips snapshots. `docker openebs status` says why.',
-    },
-    read: ({ snapshots }) =>
-      mapped(snapshots, ({ snapshots: summary, snapshotSkip }) => ({
-        snapshots: summary?.count ?? 0,
-        last_snapshot_time_seconds: summary && Date.parse(summary.newestAt) / 1e3,
-        snapshot_skipped: snapshotSkip !== undefined,
-      })),
-  },
-  {
-    prefix: 'openebs_volume_',
-    label: 'volume',
-    metrics: {
-      last_backup_time_seconds:
-        'Time of the last backup, in seconds since 1970; 0: none. Each host reports all volumes that have or should have one.',
-      last_verification_time_seconds: 'When a backup was last restored and compared; 0: never.',
-      backup_failed:
-        '1 if its last backup or verification has failed, or its repository is damaged. `docker openebs status` says why.',
-      backup_overdue: '1 if its scheduled backup or verification is overdue, whatever the cause.',
-    },
-    read: ({ backups }) =>
-      mapped(backups, ({ last, verifiedAt, failure, verifyFailure, problems }) => ({
-        last_backup_time_seconds: last ? Date.parse(last.at) / 1e3 : 0,
-        last_verification_time_seconds: verifiedAt === undefined ? 0 : Date.parse(verifiedAt) / 1e3,
-        backup_failed:
-          (failure ?? verifyFailure) !== undefined || problems.some(({ kind }) => kind === 'damaged'),
-        backup_overdue: problems.some(({ kind }) => kind === 'overdue' || kind === 'verification overdue'),
-      })),
-  },
-  {
     prefix: 'openebs_pool_',
     label: 'pool',
     metrics: {
@@ -253,18 +213,6 @@ const groups: readonly MetricGroup<Scrape>[] = [
         'Pools of this host whose image or device is not mounted. `docker openebs pool ls` says why.',
     },
     read: ({ unmountedPools }) => ({ all: { unmounted: unmountedPools?.length } }),
-  },
-  {
-    prefix: 'openebs_projects_',
-    metrics: {
-      unprotected:
-        'Projects and containers of all hosts that have asked for failover, and cannot have it now. `docker openebs project ls` says why.',
-    },
-    read: ({ failovers }) => ({
-      all: {
-        unprotected: failovers?.filter(({ state }) => !['protected', 'stopped'].includes(state)).length,
-      },
-    }),
   },
   {
     prefix: 'openebs_event_stream_',

@@ -28,6 +28,8 @@ import type { State } from '../../src/cluster/state/state.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../fakes/restic.js';
 import { stub } from '../support/stub.js';
+import type { Express } from 'express';
+import { addRepositoryRoutes } from '../../src/admin/routes/repositories.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -87,8 +89,10 @@ beforeEach(async () => {
     allowed,
     events,
   });
-  const repositoryRoutes = { ctx, service, repositories, catalog: restic };
-  const server = createUnixServer(createRouter(stub<AdminDeps>({ log: ctx.log, repositoryRoutes })));
+  const addServiceRoutes = (app: Express) => {
+    addRepositoryRoutes(app, { ctx, service, repositories, catalog: restic });
+  };
+  const server = createUnixServer(createRouter(stub<AdminDeps>({ log: ctx.log, addServiceRoutes })));
   await server.listen(path.join(folder, 'admin.sock'));
   close = () => server.close(0);
   writeFileSync(path.join(folder, 'key'), '-----BEGIN OPENSSH PRIVATE KEY-----\nhidden\n');

@@ -23,6 +23,9 @@ import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
 import { settings as registratorSettings } from '../../src/registrator/standalone/setting-table.js';
 import { optionTable } from '../../src/config/volume-options/options.js';
 import { stub } from '../support/stub.js';
+import { loadPlugins } from '../support/services.js';
+
+const plugins = await loadPlugins();
 
 const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()];
 /** Pages for developers. */
@@ -87,7 +90,10 @@ async function metricsTable(): Promise<string> {
     healthy: true,
     stream: { connected: true, connects: 1, events: 0, duplicates: 0, malformed: 0 },
   });
-  const text = await createMetrics(() => none).text();
+  const groups = plugins
+    .flatMap(({ metrics = [] }) => metrics)
+    .map((group) => ({ ...group, read: () => ({}) }));
+  const text = await createMetrics(() => none, groups).text();
   const rows = Array.from(
     text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm),
     ([, name, help, kind]) => [code(name ?? ''), kind ?? '', help ?? ''],

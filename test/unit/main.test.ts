@@ -1,4 +1,5 @@
 /** What the plugin does before its socket listens. campaign/hosts/slow-boot.test.ts shows the effect. */
+import { globSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,7 +7,7 @@ import { build } from 'esbuild';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { readAcceptedSettings, saveAcceptedSettings } from '../../src/config/accepted-settings.js';
 
-it('no static import of main.ts leads to a package', async () => {
+it('nothing that main.ts loads before it listens leads to a package', async () => {
   const { metafile } = await build({
     entryPoints: ['src/main.ts'],
     bundle: true,
@@ -16,7 +17,7 @@ it('no static import of main.ts leads to a package', async () => {
     metafile: true,
     write: false,
   });
-  const loaded = new Set(['src/main.ts']);
+  const loaded = new Set(['src/main.ts', ...globSync('src/services/*/{index,boot}.ts')]);
   for (const file of loaded)
     for (const { kind, path } of metafile.inputs[file]?.imports ?? [])
       if (kind === 'import-statement') loaded.add(path);

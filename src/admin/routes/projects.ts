@@ -12,7 +12,6 @@ export interface ProjectRouteDeps {
   readonly ctx: Ctx;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
-  readonly failovers: () => FailoversMessage;
 }
 
 const project = z.string();
@@ -38,12 +37,12 @@ const moveShape = z.strictObject({
   configuration: configuration.optional(),
 });
 
-/** Adds `/v1/projects`, `/v1/project-problems` and `/v1/failovers`. */
-export function addProjectRoutes(
-  app: Express,
-  { ctx, failovers, projects, projectMoves }: ProjectRouteDeps,
-): void {
+export function addFailoverRoutes(app: Express, failovers: () => FailoversMessage): void {
   get(app, '/v1/failovers', failovers);
+}
+
+/** Adds `/v1/projects` and `/v1/project-problems`. */
+export function addProjectRoutes(app: Express, { ctx, projects, projectMoves }: ProjectRouteDeps): void {
   get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
   get(app, '/v1/project-problems', async (): Promise<ProjectProblemsMessage> => ({
     problems: await projects.problems(ctx),

@@ -10,8 +10,8 @@ import { createMountCheck } from '../../dataplane/mounts/mount-check.js';
 import type { Volumes } from '../../volumes/build.js';
 import type { ClusterState } from '../cluster-state.js';
 import type { Host, PluginProcess } from '../host.js';
-import type { LongWork } from '../long-work.js';
-import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
+import type { Services } from '../services.js';
+import type { Core } from '../../services/core.js';
 
 /** What the start has opened and built before the background tasks. */
 export interface BackgroundParts {
@@ -19,7 +19,9 @@ export interface BackgroundParts {
   readonly host: Host;
   readonly cluster: ClusterState;
   readonly volumes: Volumes;
-  readonly longWork: LongWork;
+  readonly core: Core;
+  readonly services: Services;
+  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
 /** The running tasks. */
@@ -81,22 +83,18 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     pools: volumes.pools,
     ceph: volumes.ceph,
     trash: volumes.trash,
-    summaries: parts.longWork.snapshots.summaries,
-    relieveLostHosts: parts.longWork.relieveLostHosts,
+    relieveLostHosts: parts.relieveLostHosts,
     hasSharedPools: () => cluster.records.cephPools.all().length > 0,
-    moveRemains: parts.longWork.moves.remains,
-    backups: () => backupHealthOfAll(cluster.records),
     probeCluster: createClusterProbe(ctx, probeDepsOf(parts, clustering)),
-    protection: parts.longWork.protection,
-    ownEvents: parts.longWork.events,
+    ownEvents: parts.core.events,
     hidden: volumes.hidden,
     scheduler: volumes.scheduler,
     findOrphanedItems: volumes.findOrphanedItems,
     problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
     lostVolumes: () => volumes.service.lostVolumes(),
     clustering,
-    disks: parts.longWork.failover.disks,
-    takeovers: parts.longWork.takeovers,
+    disks: parts.core.disks,
+    services: parts.services,
     syslog: startSyslog(ctx, { config, engine, paths }),
     seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.fileSystems, restart }),
   });

@@ -5,9 +5,7 @@ import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import type { MountCheck } from '../../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { Engine } from '../../docker/engine.js';
-import type { Takeovers } from '../../services/failover/takeover/takeovers.js';
 import { sleep, sleepToBeat } from '../../lib/sleep.js';
-import type { Summaries } from '../../services/snapshots/summaries.js';
 import type { HostChecks } from '../startup/host-checks.js';
 import type { SharedState } from '../startup/shared-state.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
@@ -26,6 +24,7 @@ import type { SyslogTask } from './syslog.js';
 import { type Task, TaskResults } from './task-results.js';
 import { VolumeTasks, type VolumeTasksDeps } from './volume-tasks.js';
 import type { PoolService } from '../../volumes/pools/pool-service.js';
+import type { Services } from '../services.js';
 
 /** What the background tasks need. The fields up to `waiting` are those of which several tasks need different methods. */
 export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
@@ -38,14 +37,13 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
   readonly pools: Pick<PoolService, 'maintain' | 'unmounted'>;
-  readonly summaries: Pick<Summaries, 'check' | 'all'>;
   readonly disks: Pick<DiskWatch, 'problem' | 'require'>;
   readonly repairs: Pick<RepairLog, 'all'>;
   readonly seenMounts: MountCheck;
   readonly hostChecks: Pick<HostChecks, 'require'>;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
-  readonly takeovers: Pick<Takeovers, 'close' | 'problems'>;
+  readonly services: Services;
   readonly pace?: Pace;
 }
 
@@ -101,7 +99,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
     metrics: () => reporter.metrics(),
     publishNode: () => reporter.publishNode(),
     async close(): Promise<void> {
-      await Promise.all([reporter.close(), deps.takeovers.close()]);
+      await Promise.all([reporter.close(), deps.services.close()]);
       await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);
       deps.liveness.close();
       await cache.close();
@@ -201,7 +199,7 @@ function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string,
     ...(lost !== null && { address: lost }),
     ...results.problems(),
     ...deps.syslog.problems(),
-    ...deps.takeovers.problems(),
+    ...deps.services.problems(),
     ...(host !== null && { clone: duplicateNodeText(host, deps.identity.node) }),
   };
 }

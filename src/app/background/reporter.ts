@@ -7,12 +7,10 @@ import type { Engine } from '../../docker/engine.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { EventStream } from '../../docker/event-stream.js';
 import type { OwnEvents } from '../../docker/own-events.js';
-import type { Protection } from '../../services/failover/protection/protection.js';
 import { InventoryReporter } from '../../cluster/inventory/reporter.js';
 import { attempt } from '../../lib/attempt.js';
 import { sleep } from '../../lib/sleep.js';
 import { roleInEvent } from '../../lib/container-labels.js';
-import type { Summaries } from '../../services/snapshots/summaries.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 import { Journal } from '../../registrator/journal.js';
@@ -20,7 +18,6 @@ import { createMetrics } from '../../registrator/metrics.js';
 import { Heartbeat, type NodeDescription } from './heartbeat.js';
 import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../../cluster/state/keys.js';
-import type { BackupHealth } from '../../volumes/records/backup-health.js';
 import { settingsOf } from '../../volumes/records/known-volumes.js';
 import type { LinkRecord } from '../../cluster/state/records.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
@@ -35,6 +32,7 @@ import type { SharedState } from '../startup/shared-state.js';
 import type { SpaceReports } from '../../volumes/space/space-reports.js';
 import type { DuplicateNode } from './duplicate-node.js';
 import type { PoolService } from '../../volumes/pools/pool-service.js';
+import type { Services } from '../services.js';
 
 /** What the reports about this host need. */
 export interface ReporterDeps {
@@ -58,14 +56,11 @@ export interface ReporterDeps {
   readonly use: Pick<VolumeUse, 'all' | 'pools'>;
   readonly pools: Pick<PoolService, 'unmounted'>;
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
-  readonly summaries: Pick<Summaries, 'all'>;
-  /** Judges the backups of all volumes, by their names. */
-  readonly backups: () => Readonly<Record<string, BackupHealth>>;
   readonly probeCluster: () => Promise<ClusterFacts>;
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
   readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
-  readonly protection: Pick<Protection, 'hear' | 'views'>;
+  readonly services: Services;
   /** Returns the problems of volumes on this host, by volume name. */
   readonly problems: () => Readonly<Record<string, string>>;
   /** Returns the names of the volumes whose data is missing on this host. */
@@ -120,17 +115,14 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
       volumes: deps.use.all(),
       pools: deps.use.pools(),
       unmountedPools: deps.pools.unmounted(),
-      snapshots: deps.summaries.all(),
-      backups: deps.backups(),
-      failovers: deps.protection.views(),
       ...(found && { registrator: found }),
     };
-  });
+  }, deps.services.metrics);
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
     deps.upkeep.hear(item);
     deps.waiting.hear(item);
-    deps.protection.hear(item);
+    deps.services.onDockerEvent(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });
   deps.ownEvents.subscribe((item) => {

@@ -12,9 +12,7 @@ import {
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { Engine } from '../../docker/engine.js';
 import { isAborted, sleep } from '../../lib/sleep.js';
-import type { MoveRemains } from '../../services/moves/remains.js';
 import type { Scheduler } from '../../cluster/scheduler/scheduler.js';
-import type { Summaries } from '../../services/snapshots/summaries.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { PoolService } from '../../volumes/pools/pool-service.js';
 import type { Autogrow } from '../../volumes/space/autogrow.js';
@@ -27,6 +25,8 @@ import type { WaitingContainers } from '../../volumes/waiting/waiting-containers
 import { type Intervals, type Pace, untilDue } from './pace.js';
 import type { Reporter } from './reporter.js';
 import type { Task, TaskResults } from './task-results.js';
+import type { Services } from '../services.js';
+import type { ServiceTask } from '../../services/service.js';
 
 /** The parts that the tasks work on. */
 export interface VolumeTasksDeps {
@@ -43,8 +43,7 @@ export interface VolumeTasksDeps {
   readonly pools: Pick<PoolService, 'maintain'>;
   readonly ceph: Pick<CephClient, 'maintain'>;
   readonly trash: Pick<Trash, 'tidy'>;
-  readonly summaries: Pick<Summaries, 'check'>;
-  readonly moveRemains: Pick<MoveRemains, 'tidy'>;
+  readonly services: Services;
   readonly hasSharedPools: () => boolean;
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
@@ -81,12 +80,11 @@ export class VolumeTasks {
   /** Runs until the signal aborts. */
   async run(): Promise<void> {
     const ctx = this.#ctx;
-    const { cache, moveRemains, upkeep } = this.#deps;
+    const { cache, upkeep } = this.#deps;
     const { isIdle, pace } = this.#options;
     let hasEngineStarted = false;
     upkeep.follow(ctx, () => hasEngineStarted);
     void cache.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
-    void cache.synced.then(() => moveRemains.tidy(ctx)).catch(() => undefined);
     this.#startChecks();
     await sleep(pace.engineStartMs, ctx.signal);
     hasEngineStarted = true;
@@ -150,18 +148,18 @@ export class VolumeTasks {
   }
 
   #repairs(): Task[] {
-    const { ceph, pools, summaries, trash, upkeep } = this.#deps;
+    const { ceph, pools, trash, upkeep } = this.#deps;
     return [
       { name: 'pools', run: (ctx) => pools.maintain(ctx) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx, 'host') },
-      { name: 'snapshots', run: (ctx) => summaries.check(ctx) },
+      ...this.#ofServices('repairs'),
     ];
   }
 
   #searches(): Task[] {
-    const { engine, hidden, moveRemains, paths, roles, upkeep } = this.#deps;
+    const { engine, hidden, paths, roles, upkeep } = this.#deps;
     const findForgotten = createForgottenWatch({
       engine,
       roles: {
@@ -177,11 +175,15 @@ export class VolumeTasks {
       { name: 'owners', run: (ctx) => keepOwnedByRoot(ctx, paths) },
       { name: 'containers', run: findForgotten },
       { name: 'hidden', run: (ctx) => hidden.find(ctx) },
-      { name: 'moves', run: (ctx) => moveRemains.tidy(ctx) },
+      ...this.#ofServices('searches'),
       { name: 'orphanedItems', run: (ctx) => this.#findOrphanedItems(ctx) },
       { name: 'leftovers', run: (ctx) => removeLeftoverContainers(ctx, engine, paths) },
       { name: 'older', run: (ctx) => this.#findOlderRoles(ctx) },
     ];
+  }
+
+  #ofServices(pace: ServiceTask['pace']): Task[] {
+    return this.#deps.services.tasks.filter((task) => task.pace === pace);
   }
 
   async #findOrphanedItems(ctx: Ctx): Promise<void> {

@@ -7,8 +7,28 @@ import type { Summaries } from '../snapshots/summaries.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 
-/** The volumes of this host, and what moves need beyond them. */
-export interface MoveDeps extends VolumeDeps, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
+type OfVolumes =
+  | 'node'
+  | 'records'
+  | 'liveness'
+  | 'duplicate'
+  | 'inventory'
+  | 'scheduler'
+  | 'isBeingTakenDown'
+  | 'paths'
+  | 'store'
+  | 'isSharedPool'
+  | 'targets'
+  | 'fileSystems'
+  | 'snapshotSpace'
+  | 'failoverAfterMs'
+  | 'maxVolumes'
+  | 'mountTimeoutMs'
+  | 'targetAddress'
+  | 'targetPorts';
+
+export interface MoveDeps
+  extends Pick<VolumeDeps, OfVolumes>, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
   readonly link: Link;
   readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;

@@ -179,8 +179,13 @@ function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): Vo
     : { ...(populating.adapt?.(volume) ?? volume), populating: populating.mark };
 }
 
+type TargetPlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'targetAddress' | 'targetPorts'>;
+
 /** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */
-export async function planTargetRecord(deps: VolumeDeps, volume: VolumeRecord): Promise<TargetRecord | null> {
+export async function planTargetRecord(
+  deps: TargetPlaceDeps,
+  volume: VolumeRecord,
+): Promise<TargetRecord | null> {
   const node = storingNode(volume);
   return node === null ? null : newTargetRecord(volume, { node, ...(await placeOn(deps, node)) });
 }
@@ -190,7 +195,7 @@ export async function planTargetRecord(deps: VolumeDeps, volume: VolumeRecord): 
  * this one is in use, or outside its own TARGET_PORTS.
  */
 async function placeOn(
-  { node: here, records, targetAddress, targetPorts: ports }: VolumeDeps,
+  { node: here, records, targetAddress, targetPorts: ports }: TargetPlaceDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {
   const taken = records.portsOn(node);

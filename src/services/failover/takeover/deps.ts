@@ -9,8 +9,8 @@ import type { FailoverDeps } from '../deps.js';
 import type { BootHold } from './boot-hold.js';
 
 /** The parts that all files of this folder use. */
-export interface TakeoverDeps
-  extends FailoverDeps, Pick<Config, 'failoverAfterMs' | 'failoverPauseMs' | 'heartbeatMs'> {
+export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterMs' | 'heartbeatMs'> {
+  readonly failoverPauseMs: number;
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;

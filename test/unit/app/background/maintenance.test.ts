@@ -26,6 +26,7 @@ import { eventually } from '../../../support/eventually.js';
 import { EtcdError } from '../../../../src/cluster/state/etcd-error.js';
 import { PACE } from '../../../../src/app/background/pace.js';
 import { stub } from '../../../support/stub.js';
+import { startServices } from '../../../../src/app/services.js';
 
 const OFTEN = { fastMs: 5, slowMs: 20 };
 
@@ -130,10 +131,6 @@ function start(
     }),
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
-    moveRemains: { tidy: () => Promise.resolve() },
-    summaries: { check: () => Promise.resolve(), all: () => ({}) },
-    backups: () => ({}),
-    protection: { hear: () => undefined, views: () => [] },
     ownEvents: { subscribe: () => undefined },
     autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
@@ -170,7 +167,7 @@ function start(
         return done('look');
       },
     },
-    takeovers: { close: () => Promise.resolve(), problems: () => ({}) },
+    services: startServices(ctx, stub({}), []),
     version: '1.2.3',
     pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },
   };

@@ -9,6 +9,8 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import type { EventStreamStats } from '../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../src/registrator/metrics.js';
+import { readingFrom } from '../../../../src/registrator/metric-group.js';
+import { snapshotMetrics } from '../../../../src/services/snapshots/metrics.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -155,9 +157,11 @@ it('skips rather than hold writers for seconds, says so, and goes on when it can
     ),
   ]);
   expect(cluster.events.at(-1)).toMatchObject({ action: 'skip', actorId: 'db' });
-  const snapshots = await cluster.on('one', (plugin) => Promise.resolve(plugin.snapshots.summaries.all()));
   const stream = stub<EventStreamStats>({ connects: 1 });
-  const metrics = createMetrics(() => ({ healthy: true, stream, snapshots }));
+  const metrics = createMetrics(
+    () => ({ healthy: true, stream }),
+    [readingFrom(cluster.plugin('one').snapshots, snapshotMetrics)],
+  );
   expect(await metrics.text()).toContain('openebs_volume_snapshot_skipped{volume="db"} 1');
   await cluster.stop('app');
   await checkAt(cluster, '2026-03-01T03');

@@ -10,6 +10,8 @@ import { startPingServer } from '../../../../fakes/ping-server.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { WatchCluster } from '../../../../fakes/watch-cluster.js';
 import { stub } from '../../../../support/stub.js';
+import { readingFrom } from '../../../../../src/registrator/metric-group.js';
+import { backupMetrics } from '../../../../../src/services/backups/metrics.js';
 
 const setClock = (time: string) => vi.setSystemTime(`2026-03-${time}:00Z`);
 
@@ -31,7 +33,10 @@ async function metricsOf(cluster: WatchCluster): Promise<string[]> {
   await cluster.findings();
   const backups = backupHealthOfAll(cluster.plugin('two').deps.records);
   const stream = stub<EventStreamStats>({ connects: 1 });
-  const text = await createMetrics(() => ({ backups, healthy: true, stream })).text();
+  const text = await createMetrics(
+    () => ({ healthy: true, stream }),
+    [readingFrom({ health: () => backups }, backupMetrics)],
+  ).text();
   return text.split('\n').filter((line) => line.startsWith('openebs_volume_'));
 }
 

@@ -1,0 +1,66 @@
+/** Starts the services of the list, and combines what they bring. */
+import type { Express } from 'express';
+import type { Ctx } from '../context.js';
+import type { StreamItem } from '../docker/docker-event.js';
+import { AppError } from '../errors.js';
+import { isAborted, sleepToBeat } from '../lib/sleep.js';
+import type { OperationKind } from '../operations/operation.js';
+import { type MetricGroup, readingFrom } from '../registrator/metric-group.js';
+import type { Core } from '../services/core.js';
+import type { ApiOf, RunningService, ServicePlugin, ServiceTask } from '../services/service.js';
+
+/** All running services as one. `RunningService` describes the members. */
+export interface Services {
+  readonly apiOf: ApiOf;
+  readonly kinds: readonly OperationKind[];
+  readonly tasks: readonly ServiceTask[];
+  readonly metrics: readonly MetricGroup<unknown>[];
+  readonly routes: (app: Express) => void;
+  problems(): Readonly<Record<string, string>>;
+  onDockerEvent(item: StreamItem): void;
+  close(): Promise<void>;
+}
+
+/** Other regular tasks wake the process at the same beat. */
+const SCHEDULES_MS = 60_000;
+
+/** Starts the services in their order. They run until the signal aborts. */
+export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlugin[]): Services {
+  const started = new Map<ServicePlugin, RunningService>();
+  function apiOf<Api>(plugin: ServicePlugin<Api>): Api {
+    const service = started.get(plugin);
+    if (service === undefined)
+      throw new AppError('internal', 'a service needs one that is not before it in services/list.ts');
+    // The cast: this plugin has returned that service.
+    return service.api as Api;
+  }
+  for (const plugin of plugins) started.set(plugin, plugin.start(ctx, core, apiOf));
+  const all = [...started.values()];
+  for (const schedules of all.flatMap((service) => service.schedules ?? []))
+    void followSchedules(ctx, schedules);
+  return {
+    apiOf,
+    kinds: all.flatMap((service) => service.kinds ?? []),
+    tasks: all.flatMap((service) => service.tasks ?? []),
+    metrics: plugins.flatMap((plugin) =>
+      (plugin.metrics ?? []).map((group) => readingFrom(apiOf(plugin), group)),
+    ),
+    routes(app) {
+      for (const service of all) service.routes?.(app);
+    },
+    problems: () => Object.fromEntries(all.flatMap((service) => Object.entries(service.problems?.() ?? {}))),
+    onDockerEvent(item) {
+      for (const service of all) service.onDockerEvent?.(item);
+    },
+    async close() {
+      await Promise.all(all.map(async (service) => service.close?.()));
+    },
+  };
+}
+
+async function followSchedules(ctx: Ctx, schedules: { check(ctx: Ctx): Promise<void> }): Promise<void> {
+  while (!ctx.signal.aborted) {
+    await sleepToBeat(SCHEDULES_MS, ctx.signal);
+    if (!isAborted(ctx.signal)) await schedules.check(ctx);
+  }
+}

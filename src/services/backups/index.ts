@@ -1,0 +1,7 @@
+import type { Service } from '../service.js';
+
+export const service: Service = {
+  name: 'backups',
+  settings: () => import('./settings.js'),
+  plugin: () => import('./plugin.js'),
+};

@@ -1,0 +1,142 @@
+import { addBackupRunRoutes } from '../../admin/routes/backup-runs.js';
+import { addBackupWatchRoutes } from '../../admin/routes/backup-watch.js';
+import { addRepositoryRoutes } from '../../admin/routes/repositories.js';
+import { addRestoreRoutes } from '../../admin/routes/restores.js';
+import { settingOf } from '../../config/config.js';
+import type { Ctx } from '../../context.js';
+import { createRunInContainer } from '../../docker/container-commands.js';
+import { createProjectEngine } from '../../docker/project-engine.js';
+import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
+import type { Core } from '../core.js';
+import { plugin as projectsPlugin } from '../projects/plugin.js';
+import type { ServicePlugin } from '../service.js';
+import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { startMaking } from './making/build.js';
+import { backupMetrics, type BackupsHealth } from './metrics.js';
+import { createCatalog } from './repositories/catalog.js';
+import { createRepositories, type Repositories } from './repositories/repositories.js';
+import { RepositoryService } from './repositories/repository-service.js';
+import { AllowedRepositories } from './restic/allowed-repositories.js';
+import { buildRestic } from './restic/build.js';
+import { Restores } from './restore/restores.js';
+import { maxHoldSetting } from './settings.js';
+import { buildBackupWatch } from './watch/build.js';
+
+export const plugin: ServicePlugin<BackupsHealth> = {
+  metrics: [backupMetrics],
+  start(ctx, core, apiOf) {
+    const { cache, config, duplicate, events, jobs, link, node, operations, paths, records, state, store } =
+      core;
+    const { populator, privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
+    const socket = paths.view(config.dockerSocket);
+    const repositories = createRepositories(state, cache);
+    const allowed = openAllowedRepositories(ctx, core, repositories);
+    const { restic, setup } = buildRestic(ctx, {
+      node,
+      cluster: core.clusterId,
+      jobs,
+      directories: allowed,
+      paths,
+      link,
+      hostName: () => records.nodeName(node),
+    });
+    const catalog = createCatalog(ctx, { node, link, restic, repositories });
+    const repositoryService = new RepositoryService({
+      node,
+      state,
+      cache,
+      records,
+      repositories,
+      setup,
+      allowed,
+      events,
+    });
+    const watch = buildBackupWatch({
+      node,
+      duplicate,
+      state,
+      records,
+      operations,
+      events,
+      store,
+      populator,
+      repositories,
+      restic,
+    });
+    const { integrity, notifications, reports, verifications } = watch;
+    core.trash.earlyDeletions.start(ctx, {
+      events,
+      notify: (caller, text) => notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
+    });
+    const making = startMaking(ctx, {
+      node,
+      duplicate,
+      state,
+      records,
+      liveness: core.liveness,
+      link,
+      operations,
+      paths,
+      store,
+      jobs,
+      containers: core.engine,
+      engine: createProjectEngine(socket),
+      runInContainer: createRunInContainer(socket),
+      restic,
+      repositories,
+      allowed,
+      integrity,
+      reports,
+      notifications,
+      snapshots,
+      privateSnapshots,
+      users,
+      projects: apiOf(projectsPlugin).projects,
+      maxHoldMs: settingOf(config, maxHoldSetting),
+    });
+    const restores = new Restores({
+      node,
+      records,
+      link,
+      operations,
+      store,
+      isSharedPool: core.isSharedPool,
+      defaults: core.defaults,
+      trash: core.trash,
+      service: core.volumes,
+      dockerVolumes: core.dockerVolumes,
+      jobs,
+      populator,
+      users,
+      restic,
+      repositories,
+      reports,
+      notifications,
+    });
+    return {
+      api: { health: () => backupHealthOfAll(records) },
+      kinds: [...making.kinds, ...restores.kinds, verifications.kind],
+      routes(app) {
+        addBackupRunRoutes(app, { ctx, service: making.service, state, repositories });
+        addRepositoryRoutes(app, { ctx, service: repositoryService, repositories, catalog });
+        addBackupWatchRoutes(app, { ctx, notifications, integrity, verifications });
+        addRestoreRoutes(app, { ctx, restores });
+      },
+      schedules: [watch.schedules, making.schedules],
+    };
+  },
+};
+
+function openAllowedRepositories(
+  ctx: Ctx,
+  { config, isAlone, paths }: Core,
+  repositories: Repositories,
+): AllowedRepositories {
+  const allowed = new AllowedRepositories(paths.view(paths.allowedRepositories), config.clusterApi);
+  // The list may be missing. On a single host, nobody else can have written the records.
+  const ownUrls = isAlone ? repositories.known().map(({ url }) => url) : [];
+  allowed.initialize(ownUrls).catch((err: unknown) => {
+    ctx.log.warn({ err }, 'cannot create the list of allowed repositories');
+  });
+  return allowed;
+}

@@ -1,0 +1,8 @@
+import type { Service } from '../service.js';
+
+export const service: Service = {
+  name: 'failover',
+  boot: () => import('./boot.js'),
+  settings: () => import('./settings.js'),
+  plugin: () => import('./plugin.js'),
+};

@@ -1,0 +1,89 @@
+import { freemem } from 'node:os';
+import { addFailoverRoutes } from '../../admin/routes/projects.js';
+import { keys } from '../../cluster/state/keys.js';
+import { records } from '../../cluster/state/records.js';
+import { settingOf } from '../../config/config.js';
+import { identifyEngineRun } from '../../docker/engine-run.js';
+import { createStandbyEngine } from '../../docker/standby-engine.js';
+import { decodeAll } from '../../volumes/records/known-volumes.js';
+import { plugin as projectsPlugin } from '../projects/plugin.js';
+import type { ServicePlugin } from '../service.js';
+import { ReceivedBundles } from './bundles.js';
+import { failoverMetrics } from './metrics.js';
+import type { ProtectionDeps } from './protection/deps.js';
+import { Protection } from './protection/protection.js';
+import { FailoverRecords } from './records.js';
+import { pauseSetting } from './settings.js';
+import { BootHold } from './takeover/boot-hold.js';
+import type { TakeoverDeps } from './takeover/deps.js';
+import { Takeovers } from './takeover/takeovers.js';
+import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
+
+export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
+  metrics: [failoverMetrics],
+  start(ctx, core, apiOf) {
+    const { cache, cephPools, config, engine, node, paths } = core;
+    const { sending } = apiOf(projectsPlugin);
+    const deps: ProtectionDeps & TakeoverDeps = {
+      node,
+      duplicate: core.duplicate,
+      state: core.ownState,
+      cache,
+      records: core.records,
+      liveness: core.liveness,
+      link: core.link,
+      operations: core.operations,
+      events: core.events,
+      disks: core.disks,
+      volumes: core.volumes,
+      scheduling: core.scheduling,
+      failoverAfterMs: config.failoverAfterMs,
+      failoverPauseMs: settingOf(config, pauseSetting),
+      heartbeatMs: config.heartbeatMs,
+      engine: sending.engine,
+      containers: sending.containers,
+      files: sending.files,
+      snapshots: sending.snapshots,
+      beginRollback: sending.beginRollback,
+      restoreVolume: sending.restoreVolume,
+      renameVolume: sending.renameVolume,
+      hosts: sending.hosts,
+      syncOnHost: sending.syncOnHost,
+      denyVolumeOnce: sending.denyVolumeOnce,
+      sharesEngine: sending.sharesEngine,
+      failovers: new FailoverRecords(core.ownState, cache),
+      bundles: new ReceivedBundles(paths.view(paths.standby)),
+      bootHold: new BootHold(paths.view),
+      standbyEngine: createStandbyEngine(paths.view(config.dockerSocket)),
+      engineInfo: (caller) => engine.info(caller),
+      engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
+      isSettled: (name) => takeovers.isSettled(name),
+      isCutOffFromPool: (caller, pool, other) => cephPools.isCutOff(caller, pool, other),
+      isCutOffFromTarget: (caller, id, other) => isCutOffFromTarget(caller, core, id, other),
+      reachesPool: (caller, pool) => cephPools.isReachable(caller, pool),
+      prepareCephClient: (caller) => engine.cephImage.prepare(caller),
+      etcdHosts: () =>
+        decodeAll(records.peer, cache.list(keys.peers)).flatMap((peer) =>
+          peer.member === null ? [] : peer.node,
+        ),
+      freeMemoryBytes: freemem,
+    };
+    serveTargetTest(ctx, core);
+    const takeovers: Takeovers = new Takeovers(ctx, deps);
+    const protection = new Protection(ctx, deps);
+    takeovers.onSettled((name) => {
+      protection.check(name);
+    });
+    return {
+      api: protection,
+      routes(app) {
+        addFailoverRoutes(app, () => ({ host: core.records.nodeName(node), failovers: protection.views() }));
+      },
+      problems: () => takeovers.problems(),
+      onDockerEvent(item) {
+        protection.hear(item);
+      },
+      close: () => takeovers.close(),
+    };
+  },
+};

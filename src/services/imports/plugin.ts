@@ -1,0 +1,32 @@
+import { addImportRoutes } from '../../admin/routes/imports.js';
+import { createProjectEngine } from '../../docker/project-engine.js';
+import type { ServicePlugin } from '../service.js';
+import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { JobDirectories } from './directories.js';
+import { Imports } from './imports.js';
+
+export const plugin: ServicePlugin<null> = {
+  start(ctx, core, apiOf) {
+    const imports = new Imports({
+      node: core.node,
+      records: core.records,
+      operations: core.operations,
+      defaults: core.defaults,
+      paths: core.paths,
+      engine: createProjectEngine(core.paths.view(core.config.dockerSocket)),
+      containers: core.engine,
+      dockerVolumes: core.dockerVolumes,
+      populator: apiOf(snapshotsPlugin).populator,
+      store: core.store,
+      trash: core.trash,
+      directoriesOf: (operation) => new JobDirectories(core.jobs, operation),
+    });
+    return {
+      api: null,
+      kinds: [imports.kind],
+      routes(app) {
+        addImportRoutes(app, { ctx, imports });
+      },
+    };
+  },
+};

@@ -1,0 +1,6 @@
+import type { Service } from '../service.js';
+
+export const service: Service = {
+  name: 'moves',
+  plugin: () => import('./plugin.js'),
+};

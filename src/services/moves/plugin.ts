@@ -1,0 +1,32 @@
+import { addMoveRoutes } from '../../admin/routes/moves.js';
+import type { ServicePlugin } from '../service.js';
+import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { startMoves } from './build.js';
+import { createDrains } from './drain.js';
+import type { Moves } from './moves.js';
+
+export const plugin: ServicePlugin<Moves> = {
+  start(ctx, core, apiOf) {
+    const moves = startMoves(ctx, { ...core, summaries: apiOf(snapshotsPlugin).summaries });
+    const drains = createDrains({
+      node: core.node,
+      state: core.state,
+      records: core.records,
+      operations: core.operations,
+      liveness: core.liveness,
+      failoverAfterMs: core.failoverAfterMs,
+      inventory: core.inventory,
+      store: core.store,
+      moves,
+    });
+    void core.cache.synced.then(() => moves.remains.tidy(ctx)).catch(() => undefined);
+    return {
+      api: moves,
+      kinds: [moves.kind, drains.kind],
+      routes(app) {
+        addMoveRoutes(app, { ctx, moves, drains });
+      },
+      tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.remains.tidy(limited) }],
+    };
+  },
+};

@@ -1,0 +1,6 @@
+import type { Service } from '../service.js';
+
+export const service: Service = {
+  name: 'projects',
+  plugin: () => import('./plugin.js'),
+};

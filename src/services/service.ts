@@ -1,0 +1,65 @@
+/** What a service gives to the rest of the program. README.md in this folder shows how to add one. */
+import type { Express } from 'express';
+import type { Setting } from '../config/config.js';
+import type { Ctx } from '../context.js';
+import type { StreamItem } from '../docker/docker-event.js';
+import type { OperationKind } from '../operations/operation.js';
+import type { MetricGroup } from '../registrator/metric-group.js';
+import type { Core } from './core.js';
+
+/**
+ * What the index.ts of a service exports. That file imports only types, and each part is loaded when it is
+ * needed: the command must start within 0.1 s, and the plugin must listen before it loads any package.
+ */
+export interface Service {
+  /** The name of its folder. */
+  readonly name: string;
+  readonly boot?: () => Promise<{ readonly boot: BootTask }>;
+  /** config.json declares them to Docker. An invalid value makes `docker plugin enable` fail. */
+  readonly settings?: () => Promise<{ readonly settings: readonly Setting<unknown>[] }>;
+  readonly plugin: () => Promise<{ readonly plugin: ServicePlugin }>;
+}
+
+/**
+ * Work that must be done before the plugin listens, because a starting engine then loads its containers. The
+ * engine waits only some seconds, so the file of this task must not import a package.
+ */
+export interface BootTask {
+  /** Completes the warnings "cannot ..." and "this host is too slow to ...". */
+  readonly purpose: string;
+  run(view: (hostPath: string) => string, dockerSocket: string): Promise<void>;
+}
+
+/** The part of a service that runs in the plugin. `Api` is what it offers to the services after it. */
+export interface ServicePlugin<Api = unknown> {
+  /** Each scrape reads them from the running service. */
+  readonly metrics?: readonly MetricGroup<Api>[];
+  /** Builds the service. Its background work ends when `ctx.signal` aborts. */
+  start(ctx: Ctx, core: Core, apiOf: ApiOf): RunningService<Api>;
+}
+
+/** Returns the API of a service that comes earlier in list.ts. */
+export type ApiOf = <Api>(plugin: ServicePlugin<Api>) => Api;
+
+export interface RunningService<Api = unknown> {
+  readonly api: Api;
+  readonly kinds?: readonly OperationKind[];
+  /** Adds its routes to the admin socket. */
+  routes?(app: Express): void;
+  /** Each is checked once a minute. `check` must never reject. */
+  readonly schedules?: readonly { check(ctx: Ctx): Promise<void> }[];
+  readonly tasks?: readonly ServiceTask[];
+  /** Returns what is wrong on this host, by the name under which `docker openebs status` shows it. */
+  problems?(): Readonly<Record<string, string>>;
+  onDockerEvent?(item: StreamItem): void;
+  /** Runs after the signal has aborted, while shared state is still open. */
+  close?(): Promise<void>;
+}
+
+/** A regular repair. While it fails, this host reports a problem with its name. */
+export interface ServiceTask {
+  readonly name: string;
+  /** It runs with these tasks of the core (app/background/pace.ts). */
+  readonly pace: 'repairs' | 'searches';
+  readonly run: (ctx: Ctx) => Promise<void>;
+}

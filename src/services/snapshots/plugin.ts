@@ -1,0 +1,46 @@
+import { addSnapshotRoutes } from '../../admin/routes/snapshots.js';
+import type { VolumeUsers } from '../../operations/volume-users.js';
+import type { CheckSchedule } from '../../volumes/requests/update.js';
+import type { ServicePlugin } from '../service.js';
+import { buildSnapshots } from './build.js';
+import { snapshotMetrics } from './metrics.js';
+import type { Populator } from './populating/populator.js';
+import type { PrivateSnapshots } from './private-snapshots.js';
+import type { Rollbacks } from './rollbacks.js';
+import type { SnapshotService } from './snapshot-service.js';
+import type { Summaries } from './summaries.js';
+import { startUndo } from './undo.js';
+
+export interface SnapshotsApi {
+  readonly snapshots: SnapshotService;
+  readonly privateSnapshots: PrivateSnapshots;
+  readonly rollbacks: Rollbacks;
+  readonly summaries: Summaries;
+  readonly populator: Populator;
+  readonly users: VolumeUsers;
+  readonly checkSchedule: CheckSchedule;
+}
+
+export const plugin: ServicePlugin<SnapshotsApi> = {
+  metrics: [snapshotMetrics],
+  start(ctx, core) {
+    const {
+      checkSchedule,
+      kind,
+      privateSnapshots,
+      service: snapshots,
+      summaries,
+    } = buildSnapshots(ctx, core);
+    const undo = startUndo(ctx, { ...core, service: core.volumes, snapshots, summaries });
+    const { populator, rollbacks, users } = undo;
+    return {
+      api: { snapshots, privateSnapshots, rollbacks, summaries, populator, users, checkSchedule },
+      kinds: [kind, ...undo.kinds],
+      routes(app) {
+        addSnapshotRoutes(app, { ctx, operations: core.operations, snapshots, rollbacks });
+      },
+      schedules: [undo.schedules],
+      tasks: [{ name: 'snapshots', pace: 'repairs', run: (limited) => summaries.check(limited) }],
+    };
+  },
+};
