@@ -2,7 +2,7 @@
 import { networkInterfaces } from 'node:os';
 import type { Ctx } from '../context.js';
 import { type HostAddress, type Interfaces, reachableAddresses } from '../lib/addresses.js';
-import { sleepToBeat } from '../lib/sleep.js';
+import { runRecurring } from '../lib/recurring.js';
 
 const CHECK_EVERY_MS = 5000;
 /**
@@ -60,15 +60,19 @@ export async function followHostAddress(
   changed: (address: string) => void,
 ): Promise<void> {
   const watch = new AddressWatch(first);
-  for (;;) {
-    await sleepToBeat(CHECK_EVERY_MS, ctx.signal);
-    if (ctx.signal.aborted) return;
+  const run = () => {
     const address = watch.update(networkInterfaces(), performance.now());
-    if (address === null) continue;
+    if (address === null) return;
     ctx.log.info(
       { address },
       'the address of this host has changed: registering its services at the new one',
     );
     changed(address);
-  }
+  };
+  await runRecurring(ctx, {
+    what: 'read the address of this host',
+    every: CHECK_EVERY_MS,
+    waitsFirst: true,
+    run,
+  });
 }

@@ -1,13 +1,14 @@
 /** Keeps the plugin's image and its etcd available, and the record of the cluster in that etcd. */
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
+import { type Intervals, untilDue } from '../../lib/recurring.js';
+import { backoffMs } from '../../lib/retry.js';
 import { InterruptiblePause, sleep } from '../../lib/sleep.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
 import type { State } from '../../cluster/state/state.js';
-import { type Intervals, untilDue } from './pace.js';
 import type { TaskResults } from './task-results.js';
 
 /** What the tasks for etcd need. */
@@ -20,7 +21,7 @@ export interface EtcdTasksDeps {
   readonly isIdle: () => boolean;
 }
 
-const FIRST_RETRY_MS = 200;
+const FIRST_RETRY_MS = 400;
 
 /** Repeats these tasks in their order. Each runs only if those before it have succeeded. */
 export class EtcdTasks {
@@ -45,16 +46,17 @@ export class EtcdTasks {
   /** Runs until the signal aborts. */
   async run({ signal }: Ctx): Promise<void> {
     const { intervals, isIdle } = this.#deps;
-    let retryMs = FIRST_RETRY_MS;
-    while (!signal.aborted) {
+    // The start of the plugin waits for etcd, so only then are the first retries quick.
+    const backoff = { minMs: FIRST_RETRY_MS, maxMs: intervals.fastMs };
+    let hasSucceeded = false;
+    for (let attempts = 1; !signal.aborted; attempts += 1) {
       if (await this.#runOnce()) {
-        retryMs = intervals.fastMs;
+        hasSucceeded = true;
         await this.#pause.during((paused) => untilDue(intervals, isIdle, paused), signal);
       } else {
         // If etcd's container cannot start, each attempt replaces the container. The event of that removal must not end this
         // pause, or the next attempt would follow at once.
-        retryMs = Math.min(retryMs * 2, intervals.fastMs);
-        await sleep(retryMs, signal);
+        await sleep(hasSucceeded ? backoff.maxMs : backoffMs(backoff, attempts), signal);
       }
     }
   }

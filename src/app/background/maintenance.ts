@@ -5,7 +5,8 @@ import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import type { MountCheck } from '../../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { Engine } from '../../docker/engine.js';
-import { sleep, sleepToBeat } from '../../lib/sleep.js';
+import { runRecurring } from '../../lib/recurring.js';
+import { sleep } from '../../lib/sleep.js';
 import type { HostChecks } from '../startup/host-checks.js';
 import type { SharedState } from '../startup/shared-state.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
@@ -122,35 +123,52 @@ async function awaitAll(ctx: Ctx, loops: readonly Promise<void>[]): Promise<void
 /** Repeats the check of whether the engine sees the plugin's mounts, until its result is known. */
 async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults): Promise<void> {
   const { engine, seenMounts, pace = PACE } = deps;
-  while (!ctx.signal.aborted && !seenMounts.isDone()) {
-    await sleep(pace.mountCheckMs, ctx.signal);
-    if (await engine.answers(ctx))
-      await results.attempt({ name: 'mounts', run: (limited) => seenMounts.run(limited) });
-  }
+  // The first beat could come too early.
+  await sleep(pace.mountCheckMs, ctx.signal);
+  await runRecurring(ctx, {
+    what: 'check whether the engine sees the mounts',
+    every: pace.mountCheckMs,
+    isDone: () => seenMounts.isDone(),
+    async run() {
+      if (await engine.answers(ctx))
+        await results.attempt({ name: 'mounts', run: (limited) => seenMounts.run(limited) });
+    },
+  });
 }
 
 /** Tells the other hosts when a disk of this one fails or recovers. The test is a write, so a host without a cluster skips it. */
 async function watchDisks(ctx: Ctx, deps: MaintenanceDeps, reporter: Reporter): Promise<void> {
   const { disks, isAlone, pace = PACE } = deps;
+  if (isAlone) return;
   let reported: string | null = null;
-  while (!isAlone && !ctx.signal.aborted) {
-    await disks.require(ctx).catch(() => undefined);
-    const problem = disks.problem();
-    if (problem !== reported) {
+  await runRecurring(ctx, {
+    what: 'test the disks',
+    every: pace.checks.slowMs,
+    async run() {
+      await disks.require(ctx).catch(() => undefined);
+      const problem = disks.problem();
+      if (problem === reported) return;
       if (problem === null) ctx.log.info('the disks of this host work again');
       else ctx.log.error({ problem }, 'a disk of this host fails');
       await reporter.publishNode();
-    }
-    reported = problem;
-    await sleepToBeat(pace.checks.slowMs, ctx.signal);
-  }
+      reported = problem;
+    },
+  });
 }
 
 const RETRY_MS = 15_000;
 
 /** Retries a task until it has succeeded. Until then, this host reports a problem. */
 async function untilDone(ctx: Ctx, results: TaskResults, task: Task): Promise<void> {
-  while (!ctx.signal.aborted && !(await results.attempt(task))) await sleep(RETRY_MS, ctx.signal);
+  let hasSucceeded = false;
+  await runRecurring(ctx, {
+    what: `run the task "${task.name}"`,
+    every: RETRY_MS,
+    isDone: () => hasSucceeded,
+    async run() {
+      hasSucceeded = await results.attempt(task);
+    },
+  });
 }
 
 async function serveMetrics(

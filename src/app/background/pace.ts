@@ -2,13 +2,7 @@
  * Decides when the regular tasks run. Each has two intervals: the fast one applies for a while after something has happened on this
  * host, and the slow one while the host is idle. Events announce most work, so the slow one only has to catch the rest.
  */
-import { msToBeat, sleepToBeat } from '../../lib/sleep.js';
-
-/** How often a task runs. `slowMs` is a multiple of `fastMs`. */
-export interface Intervals {
-  readonly fastMs: number;
-  readonly slowMs: number;
-}
+import type { Intervals } from '../../lib/recurring.js';
 
 /** The times of all regular tasks. */
 export interface Pace {
@@ -38,20 +32,3 @@ export const PACE: Pace = {
   engineStartMs: 20_000,
   mountCheckMs: 6000,
 };
-
-/**
- * Waits until a task is due, or until the signal aborts. If the host stops being idle meanwhile, the wait ends within the fast
- * interval. Tasks are due at multiples of their interval, so that they wake the process together.
- * @param pause is replaced by tests
- */
-export async function untilDue(
-  { fastMs, slowMs }: Intervals,
-  isIdle: () => boolean,
-  signal: AbortSignal,
-  pause = sleepToBeat,
-): Promise<void> {
-  // Timers are not exact, so the last fast beat may come a little before the slow one.
-  const dueMs = performance.now() + msToBeat(slowMs) - fastMs / 2;
-  do await pause(fastMs, signal);
-  while (!signal.aborted && performance.now() < dueMs && isIdle());
-}

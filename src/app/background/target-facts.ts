@@ -6,7 +6,7 @@ import type { EngineObjects, Inspected } from '../../docker/objects.js';
 import { hostPort } from '../../lib/addresses.js';
 import { isOwnContainer, labelsOf, NAME_LABEL, ROLE_LABEL } from '../../lib/container-labels.js';
 import { asText } from '../../lib/json.js';
-import { sleepToBeat } from '../../lib/sleep.js';
+import { runRecurring } from '../../lib/recurring.js';
 import { VSM, type VsmFacts } from '../../registrator/policies/built-in/vsm.js';
 
 /** The objects of the engine, with the state of each target. */
@@ -66,14 +66,14 @@ export function withTargetFacts(
   };
   return {
     objects: withFacts,
-    async follow(ctx: Ctx, changed: (containerId: string) => void): Promise<void> {
-      while (!ctx.signal.aborted) {
+    follow(ctx: Ctx, changed: (containerId: string) => void): Promise<void> {
+      const run = async () => {
         // Docker's event tells when a target wakes.
         for (const [id, target] of targets)
           if (target.facts?.state !== 'asleep' && (await poll(ctx, target)) !== target.lastInspected)
             changed(id);
-        await sleepToBeat(POLL_MS, ctx.signal);
-      }
+      };
+      return runRecurring(ctx, { what: 'ask the targets for their state', every: POLL_MS, run });
     },
   };
 }

@@ -11,7 +11,8 @@ import {
 } from '../../dataplane/roles/role-checks.js';
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { Engine } from '../../docker/engine.js';
-import { isAborted, sleep } from '../../lib/sleep.js';
+import { type Intervals, runRecurring } from '../../lib/recurring.js';
+import { sleep } from '../../lib/sleep.js';
 import type { Scheduler } from '../../cluster/scheduler/scheduler.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { PoolService } from '../../volumes/pools/pool-service.js';
@@ -22,7 +23,7 @@ import type { HiddenVolumes } from '../../volumes/upkeep/hidden-volumes.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
 import type { Upkeep } from '../../volumes/upkeep/upkeep.js';
 import type { WaitingContainers } from '../../volumes/waiting/waiting-containers.js';
-import { type Intervals, type Pace, untilDue } from './pace.js';
+import type { Pace } from './pace.js';
 import type { Reporter } from './reporter.js';
 import type { Task, TaskResults } from './task-results.js';
 import type { Services } from '../services.js';
@@ -102,11 +103,11 @@ export class VolumeTasks {
     const { isIdle, pace } = this.#options;
     // The writes of another host are no change on this one.
     const isUnused = () => isIdle() && !upkeep.isServing();
-    void this.#startEach(pace.checks, isIdle, () => this.#checkDevices());
-    void this.#startEach(pace.checks, isUnused, () => upkeep.checkBackingFiles(ctx));
-    void this.#startEach(pace.measurements, isIdle, () => this.#measure());
+    this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
+    this.#startCheck(pace.checks, isUnused, () => upkeep.checkBackingFiles(ctx));
+    this.#startCheck(pace.measurements, isIdle, () => this.#measure());
     // This check answers from memory while no container waits.
-    void this.#startEach(pace.checks, never, () => waiting.check(ctx));
+    this.#startCheck(pace.checks, never, () => waiting.check(ctx));
   }
 
   async #checkDevices(): Promise<void> {
@@ -201,26 +202,19 @@ export class VolumeTasks {
   }
 
   /** Runs the tasks one after the other, now and whenever they are due. */
-  async #repeat(intervals: Intervals, isIdle: () => boolean, tasks: readonly Task[]): Promise<void> {
-    const { signal } = this.#ctx;
-    while (!signal.aborted) {
+  #repeat(every: Intervals, isIdle: () => boolean, tasks: readonly Task[]): Promise<void> {
+    const run = async () => {
       for (const task of tasks) {
         // A failure counts as a change, so that the retry comes after the fast interval.
         if (!(await this.#options.results.attempt(task))) this.#deps.upkeep.changes.note();
       }
-      await untilDue(intervals, isIdle, signal);
-    }
+    };
+    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, run });
   }
 
-  /** Starts the check whenever it is due, even if the last one still waits for a disk: this one may find a problem of another disk. */
-  async #startEach(intervals: Intervals, isIdle: () => boolean, check: () => Promise<void>): Promise<void> {
-    const { log, signal } = this.#ctx;
-    while (!signal.aborted) {
-      await untilDue(intervals, isIdle, signal);
-      if (isAborted(signal)) return;
-      check().catch((err: unknown) => {
-        log.warn({ err }, 'a regular check of the volumes has failed: repeating it');
-      });
-    }
+  /** A check begins even if the last one still waits for a disk, because it may find a problem of another disk. */
+  #startCheck(every: Intervals, isIdle: () => boolean, run: () => Promise<void>): void {
+    const what = 'check the volumes';
+    void runRecurring(this.#ctx, { what, every, isIdle, waitsFirst: true, overlaps: true, run });
   }
 }

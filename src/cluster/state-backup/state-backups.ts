@@ -5,6 +5,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { writeFileAtomic } from '../../lib/files.js';
+import { runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
 import type { Snapshot } from '../state/state.js';
 import { type StateBackupHead, type StateBackup, encodeStateBackup, decodeStateBackup } from './format.js';
@@ -62,13 +63,13 @@ export class StateBackups {
     const { everyMs } = this.#deps;
     if (everyMs === 0) return;
     await sleep(FIRST_MS, ctx.signal);
-    while (!ctx.signal.aborted) {
-      if ((await this.list()).every((one) => ageOf(one) >= everyMs))
-        await this.make(ctx).catch((err: unknown) => {
-          if (!ctx.signal.aborted) ctx.log.warn({ err }, 'cannot create a state backup');
-        });
-      await sleep(Math.min(LOOK_MS, everyMs), ctx.signal);
-    }
+    await runRecurring(ctx, {
+      what: 'create a state backup',
+      every: Math.min(LOOK_MS, everyMs),
+      run: async () => {
+        if ((await this.list()).every((one) => ageOf(one) >= everyMs)) await this.make(ctx);
+      },
+    });
   }
 
   /** The newest first. Skips files that cannot be read. */
