@@ -3,8 +3,8 @@ import type { Express } from 'express';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
-import { isAborted, sleepToBeat } from '../lib/sleep.js';
 import type { OperationKind } from '../operations/operation.js';
+import { startSchedules } from '../operations/schedules.js';
 import { type MetricGroup, readingFrom } from '../registrator/metric-group.js';
 import type { Core } from '../services/core.js';
 import type { ApiOf, RunningService, ServicePlugin, ServiceTask } from '../services/service.js';
@@ -21,9 +21,6 @@ export interface Services {
   close(): Promise<void>;
 }
 
-/** Other regular tasks wake the process at the same beat. */
-const SCHEDULES_MS = 60_000;
-
 /** Starts the services in their order. They run until the signal aborts. */
 export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlugin[]): Services {
   const started = new Map<ServicePlugin, RunningService>();
@@ -36,8 +33,8 @@ export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlu
   }
   for (const plugin of plugins) started.set(plugin, plugin.start(ctx, core, apiOf));
   const all = [...started.values()];
-  for (const schedules of all.flatMap((service) => service.schedules ?? []))
-    void followSchedules(ctx, schedules);
+  const schedules = all.flatMap((service) => service.schedules ?? []);
+  startSchedules(ctx, core, schedules);
   return {
     apiOf,
     kinds: all.flatMap((service) => service.kinds ?? []),
@@ -56,11 +53,4 @@ export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlu
       await Promise.all(all.map(async (service) => service.close?.()));
     },
   };
-}
-
-async function followSchedules(ctx: Ctx, schedules: { check(ctx: Ctx): Promise<void> }): Promise<void> {
-  while (!ctx.signal.aborted) {
-    await sleepToBeat(SCHEDULES_MS, ctx.signal);
-    if (!isAborted(ctx.signal)) await schedules.check(ctx);
-  }
 }

@@ -4,6 +4,7 @@ import type { Setting } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import type { OperationKind } from '../operations/operation.js';
+import type { Schedule } from '../operations/schedules.js';
 import type { MetricGroup } from '../registrator/metric-group.js';
 import type { Core } from './core.js';
 
@@ -46,8 +47,7 @@ export interface RunningService<Api = unknown> {
   readonly kinds?: readonly OperationKind[];
   /** Adds its routes to the admin socket. */
   routes?(app: Express): void;
-  /** Each is checked once a minute. `check` must never reject. */
-  readonly schedules?: readonly { check(ctx: Ctx): Promise<void> }[];
+  readonly schedules?: readonly Schedule[];
   readonly tasks?: readonly ServiceTask[];
   /** Returns what is wrong on this host, by the name under which `docker openebs status` shows it. */
   problems?(): Readonly<Record<string, string>>;

@@ -9,6 +9,7 @@ import type { Link, OnProgress, RequestRoute } from '../../src/cluster/link/link
 import { decodeValue, encodeValue } from '../../src/cluster/link/protocol.js';
 import { Routes } from '../../src/cluster/link/routes.js';
 import type { OperationKind } from '../../src/operations/operation.js';
+import { type Schedule, ScheduleQueue } from '../../src/operations/schedules.js';
 import {
   type BuiltSnapshots,
   buildSnapshots,
@@ -59,6 +60,7 @@ export class SnapshotCluster {
   /** Awaited before each call on the link. It can reject, as a network that fails. */
   beforeCall: ((route: string, node: string) => Promise<void> | void) | null = null;
   readonly #plugins = new Map<string, SnapshotPlugin>();
+  readonly #scheduleQueues = new Map<Schedule, ScheduleQueue>();
   readonly #listeners = new Map<string, Listener>();
 
   /** Starts both hosts, until the end of the test. */
@@ -92,6 +94,15 @@ export class SnapshotCluster {
   on<T>(node: Node, call: (plugin: SnapshotPlugin) => Promise<T>): Promise<T> {
     const plugin = this.plugin(node);
     return plugin.call(() => call(plugin));
+  }
+
+  /** Lets a host check one of its schedules, as it does each minute. Resolves when the runs have ended. */
+  checkSchedule(node: Node, schedule: Schedule): Promise<void> {
+    return this.on(node, ({ deps }) => {
+      const queue = this.#scheduleQueues.get(schedule) ?? new ScheduleQueue(ctx, deps, schedule);
+      this.#scheduleQueues.set(schedule, queue);
+      return queue.check();
+    });
   }
 
   async startPlugin(node: Node): Promise<void> {

@@ -39,7 +39,7 @@ function* skippedSnapshotFindings({ volumes: { volumes } }: Documents): Generato
         `volume ${name}`,
         `its schedule skipped a snapshot ${status.skippedSnapshot}`,
         `remove the cause, or end the schedule: docker openebs volume update ${name} -o snapshots=none`,
-        'its earlier snapshots stay, and the plugin retries every 10 minutes',
+        'its earlier snapshots stay, and the plugin retries at least once an hour',
       );
 }
 

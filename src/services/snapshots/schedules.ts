@@ -11,99 +11,72 @@ import { dataBytesOf, type Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError } from '../../errors.js';
 import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
-import { sleep } from '../../lib/sleep.js';
 import {
   duePeriods,
   expiredCopies,
   parseSchedule,
   type Period,
-  periodNumber,
-  type Schedule,
+  type Schedule as TimeSchedule,
 } from '../../lib/time-schedule.js';
 import type { Operations } from '../../operations/operations.js';
+import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { isControlledBy, isRestoring } from '../../volumes/records/volume.js';
 import { isBeingCopied } from '../../volumes/requests/cloning.js';
-import { isDuplicateNode } from '../../volumes/volume-errors.js';
 import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
 
 /** What the schedules work with. */
-export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records' | 'duplicate'> {
+export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly snapshots: SnapshotService;
   readonly operations: Pick<Operations, 'list' | 'awaitEnd'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
-/** What this process has last done for a volume. */
-interface Check {
-  /** The schedule and the hour for which it was. */
-  readonly subject: string;
-  /** When to repeat it, by the monotonic clock. */
-  readonly repeatAtMs: number;
-}
-
-const RETRY_MS = 600_000;
-/** One volume after the other keeps the holds short. But one that takes longer than this must not delay the others. */
-const MAX_WAIT_MS = 300_000;
-
-/** Follows the schedules of the volumes that this host controls. */
-export class SnapshotSchedules {
+/** The schedules of the volumes that this host controls. */
+export class SnapshotSchedules implements Schedule {
+  readonly what = 'follow the snapshot schedule of a volume';
+  /** One volume after the other keeps the holds short. But a slow one must not delay the others. */
+  readonly slotMs = 300_000;
   readonly #deps: SchedulesDeps;
-  /** This field and the next have volume IDs as keys. */
-  readonly #checks = new Map<string, Check>();
-  readonly #busy = new Set<string>();
 
   constructor(deps: SchedulesDeps) {
     this.#deps = deps;
   }
 
-  /** Does what is due now. Never rejects. */
-  async check(ctx: Ctx): Promise<void> {
-    const { node, records } = this.#deps;
-    if (!records.current || isDuplicateNode(this.#deps)) return;
-    const isScheduled = (volume: VolumeRecord) =>
+  subjects(): string[] {
+    const volumes = this.#deps.records.volumes();
+    return volumes.filter((volume) => this.#isScheduled(volume)).map(({ name }) => name);
+  }
+
+  /** Only the store knows whether a snapshot is due. Once an hour is enough to ask: each period begins with one. */
+  dueRun(name: string): DueRun | null {
+    const volume = this.#deps.records.readableVolume(name);
+    if (!volume || !this.#isScheduled(volume)) return null;
+    return {
+      period: 'hourly',
+      settings: `${volume.id} ${volume.snapshotSchedule}`,
+      run: (ctx) => this.#run(ctx, volume),
+    };
+  }
+
+  #isScheduled(volume: VolumeRecord): boolean {
+    return (
       volume.snapshotSchedule !== '' &&
       volume.status === 'ready' &&
       !isRestoring(volume) &&
-      isControlledBy(volume, node);
-    const volumes = records.volumes().filter(isScheduled);
-    const ids = new Set(volumes.map(({ id }) => id));
-    for (const id of this.#checks.keys()) if (!ids.has(id)) this.#checks.delete(id);
-    for (const { id, name } of volumes) {
-      // The schedule may have changed while earlier volumes were handled.
-      const volume = records.readableVolume(name);
-      if (volume?.id !== id || !isScheduled(volume) || !this.#needsCheck(volume)) continue;
-      const finished = new AbortController();
-      void this.#checkVolume(ctx, volume).finally(() => {
-        finished.abort();
-      });
-      await sleep(MAX_WAIT_MS, finished.signal);
-    }
+      isControlledBy(volume, this.#deps.node)
+    );
   }
 
-  #needsCheck(volume: VolumeRecord): boolean {
-    const last = this.#checks.get(volume.id);
-    const isDone = last?.subject === subjectOf(volume) && performance.now() < last.repeatAtMs;
-    return !isDone && !this.#busy.has(volume.id);
-  }
-
-  /** Never rejects. */
-  async #checkVolume(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const subject = subjectOf(volume);
-    this.#busy.add(volume.id);
+  async #run(ctx: Ctx, volume: VolumeRecord): Promise<Outcome> {
     try {
-      if (await this.#hasOperation(ctx, volume)) return;
-      const isComplete = await this.#follow(ctx, volume, parseSchedule(volume.snapshotSchedule) ?? new Map());
-      this.#checks.set(volume.id, {
-        subject,
-        repeatAtMs: isComplete ? Infinity : performance.now() + RETRY_MS,
-      });
+      if (await this.#hasOperation(ctx, volume)) return 'postponed';
+      return await this.#follow(ctx, volume, parseSchedule(volume.snapshotSchedule) ?? new Map());
     } catch (err) {
       ctx.log.debug({ volume: volume.name, err }, 'cannot follow the schedule of the volume now: retrying');
-    } finally {
-      this.#busy.delete(volume.id);
+      return 'postponed';
     }
   }
 
@@ -116,8 +89,7 @@ export class SnapshotSchedules {
     return running.some((one) => one.kind === 'snapshot' || one.id === reservation?.operation);
   }
 
-  /** Returns false if it has skipped a snapshot. */
-  async #follow(ctx: Ctx, volume: VolumeRecord, schedule: Schedule): Promise<boolean> {
+  async #follow(ctx: Ctx, volume: VolumeRecord, schedule: TimeSchedule): Promise<Outcome> {
     const skip = await this.#takeIfDue(ctx, volume, schedule).then(
       () => undefined,
       (reason: unknown) => ({ at: new Date().toISOString(), reason: AppError.from(reason).message }),
@@ -127,10 +99,10 @@ export class SnapshotSchedules {
     const deleting = this.#deleteExpired(ctx, volume);
     // What has prevented the snapshot may prevent this too. The retry repeats both.
     await (skip === undefined ? deleting : deleting.catch(() => undefined));
-    return skip === undefined;
+    return skip === undefined ? 'done' : 'failed';
   }
 
-  async #takeIfDue(ctx: Ctx, { name }: VolumeRecord, schedule: Schedule): Promise<void> {
+  async #takeIfDue(ctx: Ctx, { name }: VolumeRecord, schedule: TimeSchedule): Promise<void> {
     const due = duePeriods(schedule, await this.#scheduled(ctx, name), new Date());
     if (due.length > 0) await this.#take(ctx, name, due);
   }
@@ -191,9 +163,4 @@ export class SnapshotSchedules {
   async #scheduled(ctx: Ctx, name: string): Promise<Snapshot[]> {
     return (await this.#deps.snapshots.list(ctx, name)).filter(({ kind }) => kind === 'schedule');
   }
-}
-
-/** Each longer period begins with an hour, so nothing becomes due while this stays the same. */
-function subjectOf({ snapshotSchedule }: VolumeRecord): string {
-  return `${snapshotSchedule} ${String(periodNumber('hourly', new Date()))}`;
 }

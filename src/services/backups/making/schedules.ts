@@ -11,17 +11,16 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
-import { sleep } from '../../../lib/sleep.js';
 import { duePeriods, formatSchedule, periods } from '../../../lib/time-schedule.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
+import type { Attempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import { findVolume, keyOf } from '../../snapshots/hosts.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf } from '../../../volumes/records/backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf, isControlledBy } from '../../../volumes/records/volume.js';
-import { isDuplicateNode } from '../../../volumes/volume-errors.js';
 import type { Repository } from '../restic/restic.js';
 import type { MakingDeps } from './deps.js';
 import { projectOfVolume } from './projects.js';
@@ -35,14 +34,6 @@ interface DueBackup {
   readonly maxHoldMs: number;
   /** The time of the host that asks. */
   readonly dueAt: string;
-}
-
-/** The runs of one plan that have failed in a row. */
-interface Failures {
-  readonly plan: string;
-  readonly count: number;
-  /** By the monotonic clock. */
-  readonly retryAtMs: number;
 }
 
 /** Answers with the ID of the operation. */
@@ -59,18 +50,13 @@ const beginRoute: RequestRoute<DueBackup, string> = {
   timeoutMs: 120_000,
 };
 
-/** Each run may stop containers or hold their writes, so the pauses grow. */
-const RETRY = { minMs: 15 * 60_000, maxMs: 4 * 3_600_000 };
-/** A long upload must not delay all other volumes. */
-const MAX_WAIT_MS = 30 * 60_000;
-
-/** Follows the backup schedules. */
-export class BackupSchedules {
+/** The backup schedules of the volumes that this host controls. */
+export class BackupSchedules implements Schedule {
+  readonly what = 'make a scheduled backup';
+  /** A long upload must not delay all other volumes. */
+  readonly slotMs = 30 * 60_000;
   readonly #deps: MakingDeps;
   readonly #kind: OperationKind<BackupParameters>;
-  /** This field and the next have volume IDs as keys. */
-  readonly #failures = new Map<string, Failures>();
-  readonly #busy = new Set<string>();
   /** The hosts that store the volumes of one project ask at the same time. */
   readonly #locks = new KeyedMutex();
 
@@ -86,28 +72,24 @@ export class BackupSchedules {
     );
   }
 
-  /** Does what is due now. Never rejects. */
-  async check(ctx: Ctx): Promise<void> {
+  subjects(): string[] {
     const { node, records } = this.#deps;
-    if (!records.current || isDuplicateNode(this.#deps)) return;
     const own = records.volumes().filter((volume) => isControlledBy(volume, node));
-    const ids = new Set(own.map(({ id }) => id));
-    for (const id of this.#failures.keys()) if (!ids.has(id)) this.#failures.delete(id);
-    for (const { name } of own) {
-      // The volume may have changed, or have got its backup, while earlier ones were backed up.
-      const volume = records.readableVolume(name);
-      if (!volume || !isControlledBy(volume, node) || !this.#shouldStart(volume)) continue;
-      const finished = new AbortController();
-      void this.#backUp(ctx, volume).finally(() => {
-        finished.abort();
-      });
-      await sleep(MAX_WAIT_MS, finished.signal);
-    }
+    return own.map(({ name }) => name);
   }
 
-  #shouldStart(volume: VolumeRecord): boolean {
-    if (this.#busy.has(volume.id) || !this.#mayBeDue(volume, new Date())) return false;
-    return performance.now() >= (this.#failuresOf(volume)?.retryAtMs ?? 0);
+  dueRun(name: string): DueRun | null {
+    const { node, records } = this.#deps;
+    const volume = records.readableVolume(name);
+    if (!volume || !isControlledBy(volume, node) || !this.#mayBeDue(volume, new Date())) return null;
+    const plan = this.#planOf(volume);
+    const { pool } = volume.replicas[0];
+    return {
+      // A week or a month begins with a day.
+      period: plan.schedule.has('hourly') ? 'hourly' : 'daily',
+      settings: JSON.stringify([volume.id, formatSchedule(plan.schedule), this.#repositoryOf(plan), pool]),
+      run: (ctx, attempt) => this.#backUp(ctx, volume, attempt),
+    };
   }
 
   #mayBeDue(volume: VolumeRecord, now: Date): boolean {
@@ -118,45 +100,47 @@ export class BackupSchedules {
     return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;
   }
 
-  /** Never rejects. */
-  async #backUp(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { operations, records } = this.#deps;
-    this.#busy.add(volume.id);
+  async #backUp(ctx: Ctx, volume: VolumeRecord, { failAlso, failures }: Attempt): Promise<Outcome> {
+    const { records } = this.#deps;
     try {
-      const { state, volumes } = await operations.awaitEnd(ctx, await this.#ask(ctx, volume), (now) => {
-        if (this.#isAvailable(now.node)) return;
-        const text = `host ${records.nodeName(now.node)} became unavailable during the backup: bring it back`;
-        throw new AppError('unavailable', text);
-      });
+      // Another volume of its project may be the cause, so after two failures this one is backed up separately.
+      const id = await this.#ask(ctx, volume, failures >= 2);
+      const { state, volumes } = await this.#awaitEnd(ctx, id);
       for (const { name } of volumes) {
-        const now = await records.fetch(ctx, name);
-        if (now && state === 'succeeded') this.#failures.delete(now.id);
-        else if (now) this.#noteFailure(now);
+        await records.fetch(ctx, name);
+        if (state !== 'succeeded') failAlso(name);
       }
+      if (state !== 'succeeded') return 'failed';
+      // The operation may have been running already, for an earlier period or another repository.
+      return this.dueRun(volume.name) === null ? 'done' : 'postponed';
     } catch (err) {
+      ctx.signal.throwIfAborted();
       ctx.log.warn({ volume: volume.name, err }, 'cannot make a scheduled backup');
-      if (!ctx.signal.aborted) await this.#report(ctx, volume, AppError.from(err).message);
-    } finally {
-      this.#busy.delete(volume.id);
+      return this.#report(ctx, volume, AppError.from(err).message);
     }
   }
 
-  /** If shared state is unavailable, the next check tries again. */
-  async #report(ctx: Ctx, volume: VolumeRecord, reason: string): Promise<void> {
-    await this.#deps.reports
-      .backupFailed(ctx, { subject: volume.name, volumes: [keyOf(volume)], reason })
-      .then(
-        () => {
-          this.#noteFailure(volume);
-        },
-        () => undefined,
-      );
+  #awaitEnd(ctx: Ctx, id: string): Promise<OperationRecord> {
+    const { operations, records } = this.#deps;
+    return operations.awaitEnd(ctx, id, (now) => {
+      if (this.#isAvailable(now.node)) return;
+      const text = `host ${records.nodeName(now.node)} became unavailable during the backup: bring it back`;
+      throw new AppError('unavailable', text);
+    });
   }
 
-  /** After two failures the volume goes alone, because another volume of its project may be the cause. */
-  async #ask(ctx: Ctx, volume: VolumeRecord): Promise<string> {
+  /** A failure counts only once the user can see it. If shared state is unavailable, the next check tries again. */
+  async #report(ctx: Ctx, volume: VolumeRecord, reason: string): Promise<Outcome> {
+    try {
+      await this.#deps.reports.backupFailed(ctx, { subject: volume.name, volumes: [keyOf(volume)], reason });
+      return 'failed';
+    } catch {
+      return 'postponed';
+    }
+  }
+
+  async #ask(ctx: Ctx, volume: VolumeRecord, isAlone: boolean): Promise<string> {
     const { link, maxHoldMs, node } = this.#deps;
-    const isAlone = (this.#failuresOf(volume)?.count ?? 0) > 1;
     const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
     const user = volume.lastUse?.node ?? node;
     return link
@@ -204,26 +188,9 @@ export class BackupSchedules {
   #joinsProjectBackup(name: string, repository: Repository, now: Date): boolean {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || this.#repositoryOf(this.#planOf(volume))?.id !== repository.id) return false;
-    // Its own host may have a clock that is ahead. The two hosts would then alternate for ever.
+    // Its own host may have a clock that is ahead. The two hosts would then back it up again and again.
     const isAhead = Date.parse(volume.scheduledBackup?.at ?? '') > now.getTime();
     return !isAhead && this.#mayBeDue(volume, now);
-  }
-
-  #noteFailure(volume: VolumeRecord): void {
-    const count = (this.#failuresOf(volume)?.count ?? 0) + 1;
-    const retryAtMs = performance.now() + Math.min(RETRY.minMs * 2 ** (count - 1), RETRY.maxMs);
-    this.#failures.set(volume.id, { plan: this.#describePlan(volume), count, retryAtMs });
-  }
-
-  /** A user who mends the cause need not wait for the retry. */
-  #failuresOf(volume: VolumeRecord): Failures | undefined {
-    const failures = this.#failures.get(volume.id);
-    return failures?.plan === this.#describePlan(volume) ? failures : undefined;
-  }
-
-  #describePlan(volume: VolumeRecord): string {
-    const plan = this.#planOf(volume);
-    return JSON.stringify([formatSchedule(plan.schedule), this.#repositoryOf(plan), volume.replicas[0].pool]);
   }
 
   #planOf(volume: VolumeRecord): BackupPlan {

@@ -7,69 +7,82 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { type Period, periodNumber } from '../../../lib/time-schedule.js';
 import type { Operations } from '../../../operations/operations.js';
+import { type DueRun, type Outcome, type Schedule, SCHEDULE_BACKOFF } from '../../../operations/schedules.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
-import { isDuplicateNode } from '../../../volumes/volume-errors.js';
 import type { Reports } from './reports.js';
 import type { Verifications } from './verification.js';
 
 /** What the schedules work with. */
-export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records' | 'duplicate'> {
+export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly verifications: Pick<Verifications, 'begin'>;
   readonly operations: Pick<Operations, 'awaitEnd'>;
   readonly reports: Pick<Reports, 'verificationFailed'>;
 }
 
-/** Follows the schedules of the volumes that this host controls. */
-export class VerificationSchedules {
+/** The schedules of the volumes that this host controls. */
+export class VerificationSchedules implements Schedule {
+  readonly what = 'verify the backup of a volume';
+  /** A verification downloads the whole backup. */
+  readonly maxPauseMs = 86_400_000;
   readonly #deps: VerificationSchedulesDeps;
-  /** When a user has canceled a verification, by volume ID. It must not begin again a minute later. */
-  readonly #canceledAt = new Map<string, string>();
 
   constructor(deps: VerificationSchedulesDeps) {
     this.#deps = deps;
   }
 
-  /** Runs the verifications that are due now. Never rejects. */
-  async check(ctx: Ctx): Promise<void> {
-    const { records } = this.#deps;
-    if (!records.current || isDuplicateNode(this.#deps)) return;
-    for (const { name } of records.volumes().filter(({ backups }) => backups?.last !== undefined)) {
-      // The record may have changed while earlier volumes were handled.
-      const volume = records.readableVolume(name);
-      try {
-        if (volume !== null && this.#isDue(volume)) await this.#verify(ctx, volume);
-      } catch (err) {
-        ctx.log.debug({ volume: name, err }, 'cannot verify the backup of the volume now: retrying');
-      }
+  subjects(): string[] {
+    const backedUp = this.#deps.records.volumes().filter(({ backups }) => backups?.last !== undefined);
+    return backedUp.map(({ name }) => name);
+  }
+
+  dueRun(name: string): DueRun | null {
+    const { node, records } = this.#deps;
+    const volume = records.readableVolume(name);
+    if (volume?.status !== 'ready' || !isControlledBy(volume, node)) return null;
+    const { repository, verification: period } = backupPlanOf(volume, records.backupDefault());
+    const { verifiedAt, verifyFailure } = volume.backups ?? {};
+    if (period === null || (!verifyFailure && isInCurrent(period, verifiedAt))) return null;
+    return {
+      // One that has failed or was canceled does not wait for the next week or month.
+      period: period === 'hourly' ? period : 'daily',
+      settings: JSON.stringify([volume.id, period, repository]),
+      run: (ctx) => this.#run(ctx, volume),
+    };
+  }
+
+  async #run(ctx: Ctx, volume: VolumeRecord): Promise<Outcome> {
+    if (hasJustFailed(volume)) return 'postponed';
+    try {
+      return await this.#verify(ctx, volume);
+    } catch (err) {
+      ctx.log.debug({ volume: volume.name, err }, 'cannot verify the backup of the volume now: retrying');
+      return 'postponed';
     }
   }
 
-  #isDue(volume: VolumeRecord): boolean {
-    const { node, records } = this.#deps;
-    if (volume.status !== 'ready' || !isControlledBy(volume, node)) return false;
-    const { verification: period } = backupPlanOf(volume, records.backupDefault());
-    if (period === null) return false;
-    const { verifiedAt, verifyFailure } = volume.backups ?? {};
-    // A verification downloads the whole backup, so one that has failed waits for the next day.
-    const retry = period === 'hourly' ? period : 'daily';
-    if (isInCurrent(retry, this.#canceledAt.get(volume.id))) return false;
-    return verifyFailure ? !isInCurrent(retry, verifyFailure.at) : !isInCurrent(period, verifiedAt);
-  }
-
-  async #verify(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+  async #verify(ctx: Ctx, volume: VolumeRecord): Promise<Outcome> {
     const { operations, reports, verifications } = this.#deps;
     const begun = await verifications
       .begin(ctx, { volume: volume.name, readsAll: false })
       .catch((reason: unknown) => AppError.from(reason));
     ctx.signal.throwIfAborted();
-    if (begun instanceof AppError) return reports.verificationFailed(ctx, volume, begun.message);
+    if (begun instanceof AppError) {
+      await reports.verificationFailed(ctx, volume, begun.message);
+      return 'failed';
+    }
     const { state } = await operations.awaitEnd(ctx, begun.id);
-    if (state === 'canceled') this.#canceledAt.set(volume.id, new Date().toISOString());
-    else this.#canceledAt.delete(volume.id);
+    // One that a user has canceled must not begin again soon.
+    return state === 'failed' ? 'failed' : 'done';
   }
+}
+
+/** The queue of this schedule does not know of a verification that a user or an earlier process has begun. */
+function hasJustFailed({ backups }: VolumeRecord): boolean {
+  const ageMs = Date.now() - Date.parse(backups?.verifyFailure?.at ?? '');
+  return ageMs >= 0 && ageMs < SCHEDULE_BACKOFF.minMs;
 }
 
 function isInCurrent(period: Period, time: string | undefined): boolean {

@@ -2,6 +2,7 @@
 import { beforeEach, expect, it, vi } from 'vitest';
 import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
+import { ScheduleQueue } from '../../../../src/operations/schedules.js';
 import { SnapshotSchedules } from '../../../../src/services/snapshots/schedules.js';
 import type { SnapshotService } from '../../../../src/services/snapshots/snapshot-service.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -35,7 +36,8 @@ async function deletedByCheck(): Promise<string[]> {
     list: () => Promise.resolve(running),
     awaitEnd: () => Promise.reject(new Error('nothing is due')),
   };
-  await new SnapshotSchedules({ ...host.deps, snapshots, operations, events: new OwnEvents() }).check(ctx);
+  const schedules = new SnapshotSchedules({ ...host.deps, snapshots, operations, events: new OwnEvents() });
+  await new ScheduleQueue(ctx, host.deps, schedules).check();
   return deleted;
 }
 

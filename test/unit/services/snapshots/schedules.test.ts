@@ -31,7 +31,7 @@ async function checkAt(cluster: UndoCluster, ...hours: string[]): Promise<void> 
   for (const hour of hours) {
     vi.setSystemTime(`${hour}:00:00Z`);
     for (const node of ['one', 'two'] as const)
-      await cluster.on(node, () => cluster.undo(node).schedules.check(ctx));
+      await cluster.checkSchedule(node, cluster.undo(node).schedules);
   }
 }
 
@@ -140,7 +140,7 @@ it('calls neither shared state nor the data plane between two full hours', async
     vi.spyOn(deps.records, 'fetchRecord'),
   ];
   vi.setSystemTime('2026-03-01T01:59:00Z');
-  await cluster.on('one', () => cluster.undo('one').schedules.check(ctx));
+  await cluster.checkSchedule('one', cluster.undo('one').schedules);
   for (const call of calls) expect(call).not.toHaveBeenCalled();
 });
 

@@ -36,7 +36,7 @@ async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void>
   for (const day of days) {
     vi.setSystemTime(`${day}T01:00:00Z`);
     await cluster.write('db', day);
-    await Promise.all(NODES.map((node) => cluster.on(node, () => cluster.making(node).schedules.check(ctx))));
+    await Promise.all(NODES.map((node) => cluster.checkSchedule(node, cluster.making(node).schedules)));
   }
 }
 
@@ -182,7 +182,7 @@ it('comes to rest if the hosts of a project have different clocks', async () => 
     for (const node of NODES) {
       for (const name of ['db', 'files']) await cluster.on(node, ({ deps }) => deps.records.fetch(ctx, name));
       vi.setSystemTime(clocks[node]);
-      await cluster.on(node, () => cluster.making(node).schedules.check(ctx));
+      await cluster.checkSchedule(node, cluster.making(node).schedules);
     }
   };
   await checkBoth();
@@ -204,6 +204,22 @@ it('repeats a project whose files are missing, and counts that day once', async 
   const runs = Map.groupBy(cluster.restic.stored, ({ backup }) => backup.run);
   expect(Array.from(runs.values(), ({ length }) => length)).toEqual([3, 3]);
   expect(daysOf(cluster)).toEqual(expect.arrayContaining(['2026-03-01', '2026-03-02']));
+});
+
+it('does not repeat a failed project for each of its volumes, and separates them after two failures', async () => {
+  const cluster = await start('daily:2');
+  await cluster.create('one', 'files', 'pictures', { backup: 'daily:2' });
+  for (const name of ['db', 'files']) {
+    cluster.labels.set(name, { [PROJECT_LABEL]: 'shop' });
+    await cluster.run('one', name, name);
+  }
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  cluster.restic.before = () => {
+    throw new RepositoryError('unreachable', 'no answer');
+  };
+  await checkOn(cluster, '2026-03-01', '2026-03-01', '2026-03-02', '2026-03-03');
+  const runs = (await cluster.operations()).filter(({ kind }) => kind === 'scheduled backup');
+  expect(runs.map(({ volumes }) => volumes.length)).toEqual([2, 2, 1, 1]);
 });
 
 it('counts a backup once that a crash has made it repeat', async () => {
@@ -290,7 +306,7 @@ it('reports a prune that fails, and tries it again on the same day', async () =>
   const cluster = await start('hourly:1');
   const checkAt = (hour: string) => {
     vi.setSystemTime(`2026-03-01T${hour}:00:00Z`);
-    return cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+    return cluster.checkSchedule('one', cluster.making('one').schedules);
   };
   cluster.restic.before = (method) => {
     if (method === 'prune') throw new RepositoryError('damaged', 'it is damaged');
@@ -343,7 +359,7 @@ it('keeps and reports the backup from before a volume has shrunk, until the user
   const checkFullOn = async (day: string) => {
     vi.setSystemTime(`${day}T01:00:00Z`);
     await cluster.write('db', 'x'.repeat(8192));
-    await cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+    await cluster.checkSchedule('one', cluster.making('one').schedules);
     return cluster.restic.stored.at(-1)!;
   };
   const full = await checkFullOn('2026-03-01');
@@ -365,7 +381,7 @@ it('announces each drop, and keeps the record of a volume small', async () => {
   for (const month of [1, 2, 3, 4, 5, 6]) {
     vi.setSystemTime(`2026-0${String(month)}-01T01:00:00Z`);
     await cluster.write('db', 'x'.repeat(8192));
-    await cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+    await cluster.checkSchedule('one', cluster.making('one').schedules);
     await checkOn(cluster, `2026-0${String(month)}-02`);
   }
   const drops = (await cluster.read('db'))?.backups?.drops;

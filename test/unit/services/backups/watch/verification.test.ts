@@ -197,12 +197,12 @@ describe('the schedule', () => {
     for (const hour of hours) {
       vi.setSystemTime(`2030-04-${hour}:00:00Z`);
       for (const node of ['one', 'two'] as const)
-        await cluster.on(node, () => cluster.watch(node).schedules.check(ctx));
+        await cluster.checkSchedule(node, cluster.watch(node).schedules);
     }
     return (await cluster.operations()).slice(before).map(({ createdAt }) => createdAt.slice(8, 13));
   }
 
-  it('verifies once in each period, and after a failure once a day', async () => {
+  it('verifies once in each period, and after a failure at least once a day', async () => {
     const cluster = await start({ 'backup-verify': 'weekly' });
     expect(await runsAt(cluster, '01T00', '01T01', '07T23', '08T00')).toEqual(['01T00', '08T00']);
     const stored = cluster.restic.stored.splice(0);
@@ -211,6 +211,15 @@ describe('the schedule', () => {
     expect(await runsAt(cluster, '17T00', '18T00')).toEqual(['17T00']);
     await cluster.update({ 'backup-verify': 'none' });
     expect(await runsAt(cluster, '29T00')).toEqual([]);
+  });
+
+  it('repeats a verification that has failed by hand, but not at once', async () => {
+    const cluster = await start({ 'backup-verify': 'weekly' });
+    expect(await runsAt(cluster, '01T00', '01T00')).toEqual(['01T00']);
+    cluster.restic.stored.length = 0;
+    vi.setSystemTime('2030-04-01T00:55:00Z');
+    await cluster.verify();
+    expect(await runsAt(cluster, '01T01', '01T02')).toEqual(['01T02']);
   });
 
   it('waits for the first backup, and fails visibly without a repository', async () => {
