@@ -1,8 +1,8 @@
 /** Parses the query of a request for events. */
+import { z } from 'zod';
 import { AppError } from '../errors.js';
 import { parseDuration } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
-import { parametersOf } from './endpoints.js';
 
 /**
  * Selects events from the journals. An undefined field does not restrict the selection, except `limit`: then a default applies.
@@ -18,14 +18,24 @@ export interface EventsQuery {
   readonly limit: number | undefined;
 }
 
+/** The parameters of `GET /v1/events`. */
+export const eventsInput = z.strictObject({
+  /** See `parseTimePoint`, also for `until`. */
+  since: z.string().optional(),
+  until: z.string().optional(),
+  /** Several values are separated by commas, also in `action`. */
+  type: z.string().optional(),
+  action: z.string().optional(),
+  actor: z.string().optional(),
+  node: z.string().optional(),
+  limit: z.string().optional(),
+});
+
 /**
- * Parses the parameters of `GET /v1/events`: `since` and `until` (see `parseTimePoint`), `type` and `action` (several values
- * separated by commas), `actor`, `node` and `limit`.
  * @param nowMs current time; durations such as `10m` are subtracted from it
  * @throws AppError `invalid_argument` with the allowed values
  */
-export function eventsQueryOf(query: Readonly<Record<string, unknown>>, nowMs: number): EventsQuery {
-  const given = parametersOf(query, ['since', 'until', 'type', 'action', 'actor', 'node', 'limit']);
+export function eventsQueryOf(given: z.output<typeof eventsInput>, nowMs: number): EventsQuery {
   const read = <Value>(
     name: keyof typeof given,
     parse: (name: string, text: string) => Value,

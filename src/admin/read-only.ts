@@ -9,39 +9,7 @@ import path from 'node:path';
 import { AppError } from '../errors.js';
 import { few } from '../lib/text.js';
 import type { ErrorMessage } from './messages.js';
-
-/** The GET routes of the read-only socket. None of them changes anything, or answers with a secret or the content of a file. */
-export const readOnlyRoutes: ReadonlySet<string> = new Set([
-  '/v1/backup-default',
-  '/v1/cluster',
-  '/v1/cluster/ca',
-  '/v1/cluster/neighbours',
-  '/v1/cluster/state-backups',
-  // IDs and times, without the tokens.
-  '/v1/cluster/tokens',
-  '/v1/events',
-  '/v1/failovers',
-  '/v1/health',
-  '/v1/nodes',
-  // The server of each URL, without its path and login.
-  '/v1/notifications',
-  '/v1/operations',
-  '/v1/placement',
-  '/v1/pools',
-  '/v1/pools/ceph',
-  '/v1/pools/default',
-  '/v1/pools/problems',
-  '/v1/project-problems',
-  // The paths of files, without their content.
-  '/v1/projects',
-  // The URL of a repository cannot contain a password.
-  '/v1/repositories',
-  '/v1/repositories/backups',
-  '/v1/snapshots',
-  '/v1/trash',
-  '/v1/trash/early-deletions',
-  '/v1/volumes',
-]);
+import { type AdminApi, createRouter } from './router.js';
 
 /** Where the read-only socket is, and who may use it. */
 export interface ReadOnlyAccess {
@@ -53,8 +21,10 @@ export interface ReadOnlyAccess {
   readonly authorizationPlugins: () => Promise<readonly string[]>;
 }
 
-/** Passes the requests for `readOnlyRoutes` on to the admin API, and answers all others with status 403. */
-export function createReadOnlyRouter(admin: Express, { authorizationPlugins }: ReadOnlyAccess): Express {
+/** Serves the routes that are declared with `isReadOnly`, and answers all other requests with status 403. */
+export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: ReadOnlyAccess): Express {
+  const routes = api.routes.filter(({ isReadOnly }) => isReadOnly);
+  const paths = new Set(routes.map((route) => route.path));
   // The engine can get an authorization plugin without a restart, so no answer is kept. Parallel requests share one.
   let asking: Promise<string | null> | null = null;
   const engineObjection = () =>
@@ -70,12 +40,15 @@ export function createReadOnlyRouter(admin: Express, { authorizationPlugins }: R
       }));
   const app = express().disable('x-powered-by');
   app.use(async (request, response, next) => {
-    const isListed = request.method === 'GET' && readOnlyRoutes.has(request.path);
-    const message = isListed ? await engineObjection() : 'the read-only socket does not accept this request';
+    // A plugin that refuses requests lacks most routes. Its reason helps more than the advice to use sudo.
+    const isAccepted = request.method === 'GET' && (paths.has(request.path) || api.refusal !== null);
+    const message = isAccepted
+      ? await engineObjection()
+      : 'the read-only socket does not accept this request';
     if (message === null) next();
     else response.status(403).json({ error: { code: 'needs_root', message } } satisfies ErrorMessage);
   });
-  return app.use(admin);
+  return app.use(createRouter({ routes, refusal: api.refusal, log: api.log }));
 }
 
 const ROOT_ONLY = { gid: 0, mode: 0o600 };

@@ -2,6 +2,7 @@
 import { isSecretName } from '../lib/secrets.js';
 
 /** Copies a JSON value and replaces secrets at any depth. The name of a field decides whether it is a secret. */
+export function redact<Value>(value: Value): Value;
 export function redact(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(redact);
   if (typeof value !== 'object' || value === null) return value;
@@ -13,7 +14,7 @@ export function redact(value: unknown): unknown {
 /** Parses the text of a record and removes secrets. Hides text that is not JSON, because it may contain secrets. */
 export function redactText(text: string): unknown {
   try {
-    return redact(JSON.parse(text));
+    return redact<unknown>(JSON.parse(text));
   } catch {
     return '[not JSON]';
   }

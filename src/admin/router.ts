@@ -1,44 +1,77 @@
-/**
- * Collects the routes of the admin socket, and turns errors into answers. To add a group of routes, write a file in routes/ and
- * call it in `createRouter`. Its messages get a file in messages/.
- */
-import express, { type ErrorRequestHandler, type Express, type Request } from 'express';
+/** Serves routes over HTTP: checks their input, and turns results and errors into answers. */
+import express, { type ErrorRequestHandler, type Express, type Request, type RequestHandler } from 'express';
 import { randomUUID } from 'node:crypto';
+import { z } from 'zod';
 import { AppError, type ErrorCode } from '../errors.js';
+import { quote } from '../lib/text.js';
 import type { Log } from '../log.js';
-import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
-import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
-import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
-import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
-import { addPlacementRoutes } from './routes/placement.js';
-import { addPoolRoutes, type PoolRouteDeps } from './routes/pools.js';
-import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
-import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
-import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
-import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
-import { addWorkloadRoutes, type WorkloadRouteDeps } from './routes/workloads.js';
+import { type AdminRoute, TextAnswer } from './route.js';
 
-/** What the routes need from the rest of the plugin. */
-export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
-  readonly operationRoutes?: OperationRouteDeps;
-  /** Null if the plugin does not run its own etcd, or if it only lists volumes (see `nodeRequests`). */
-  readonly requests?: ClusterRequests | null;
-  /** Null if NODE_ID was changed while volumes depend on the old one: then the plugin only lists volumes. */
-  readonly nodeRequests?: NodeRequests | null;
-  /** Null if the plugin only lists volumes (see `nodeRequests`). */
-  readonly placement?: Scheduling | null;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly trashRequests?: TrashRequests;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly resizes?: ResizeRequests;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly poolRoutes?: PoolRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly workloadRoutes?: WorkloadRouteDeps;
-  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
-  readonly addServiceRoutes?: (app: Express) => void;
+/** What a socket serves. */
+export interface AdminApi {
+  readonly routes: readonly AdminRoute[];
+  /** Why the plugin has only some of its routes. A request for another one fails with this error. */
+  readonly refusal: AppError | null;
   readonly log: Log;
+}
+
+/** Both parse any body as JSON, whatever its Content-Type. */
+const jsonBody = express.json({ limit: 64 * 1024, type: () => true });
+const largeJsonBody = express.json({ limit: 4 * 2 ** 20, type: () => true });
+
+/** Answers contain no secrets, except new join tokens and the files of projects. */
+export function createRouter({ routes, refusal, log }: AdminApi): Express {
+  const app = express();
+  app.disable('x-powered-by').disable('etag').set('query parser', 'simple');
+  for (const route of routes) {
+    const handler = createHandler(route);
+    if (route.method === 'GET') app.get(route.path, handler);
+    else if (route.method === 'DELETE') app.delete(route.path, handler);
+    else app.post(route.path, route.hasFiles ? largeJsonBody : jsonBody, handler);
+  }
+  app.use((request) => {
+    throw refusal ?? new UnknownRoute(request);
+  });
+  app.use(createErrorHandler(log));
+  return app;
+}
+
+function createHandler(route: AdminRoute): RequestHandler {
+  return async (request, response) => {
+    const result = await route.handle(inputOf(route, request));
+    if (result instanceof TextAnswer) response.set('content-type', result.contentType).send(result.text);
+    else response.json(result === undefined ? {} : result);
+  };
+}
+
+/** @throws AppError `invalid_argument` that names each wrong field */
+function inputOf(route: AdminRoute, request: Request): unknown {
+  const fields: unknown = route.method === 'POST' ? (request.body ?? {}) : queryOf(route, request);
+  const isObject = typeof fields === 'object' && !Array.isArray(fields);
+  const parsed = route.input.safeParse(isObject ? { ...fields, ...request.params } : fields);
+  if (parsed.success) return parsed.data;
+  throw new AppError('invalid_argument', `invalid request: ${z.prettifyError(parsed.error)}`);
+}
+
+/**
+ * People type queries by hand, so the error says what is allowed.
+ * @throws AppError `invalid_argument` for an unknown parameter, and for one that is given twice
+ */
+function queryOf({ input }: AdminRoute, { params, query }: Request): object {
+  const fields = input instanceof z.ZodObject ? Object.keys(input.shape) : [];
+  const allowed = fields.filter((field) => !Object.hasOwn(params, field));
+  const usage =
+    allowed.length === 0
+      ? 'this request takes no parameters'
+      : `this request takes ${allowed.join(', ')}, each at most once`;
+  for (const [name, value] of Object.entries(query)) {
+    if (!allowed.includes(name))
+      throw new AppError('invalid_argument', `unknown parameter ${quote(name)}: ${usage}`);
+    if (typeof value !== 'string')
+      throw new AppError('invalid_argument', `${name} is given more than once: ${usage}`);
+  }
+  return query;
 }
 
 const statusOf: Readonly<Record<ErrorCode, number>> = {
@@ -73,43 +106,4 @@ function createErrorHandler(log: Log): ErrorRequestHandler {
     const body: ErrorMessage = { error: { code, message: error.message } };
     response.status(statusOf[error.code]).json(body);
   };
-}
-
-const NO_OWN_ETCD =
-  'this command works only if the plugin runs etcd itself, but on this host it runs no etcd now: "docker openebs cluster status" shows the reason';
-
-/** Creates the admin API. Answers contain no secrets except new join tokens and the files of projects. Other users than root reach only the routes in read-only.ts. */
-export function createRouter(deps: AdminDeps): Express {
-  const app = express();
-  app.disable('x-powered-by').disable('etag').set('query parser', 'simple');
-  addReportRoutes(app, deps);
-  addVolumeRoutes(app, deps);
-  // While the plugin must not change anything, no request reaches the routes below.
-  const { refusal } = deps;
-  if (refusal)
-    app.use(() => {
-      throw refusal;
-    });
-  addOptionalRoutes(app, deps);
-  deps.addServiceRoutes?.(app);
-  if (deps.workloadRoutes) addWorkloadRoutes(app, deps.workloadRoutes);
-  if (deps.requests) addClusterRoutes(app, deps.requests);
-  else
-    app.use('/v1/cluster', () => {
-      throw new AppError('conflict', NO_OWN_ETCD);
-    });
-  app.use((request) => {
-    throw new UnknownRoute(request);
-  });
-  app.use(createErrorHandler(deps.log));
-  return app;
-}
-
-function addOptionalRoutes(app: Express, deps: AdminDeps): void {
-  if (deps.resizes) addResizeRoutes(app, deps.resizes);
-  if (deps.placement) addPlacementRoutes(app, deps.placement);
-  if (deps.poolRoutes) addPoolRoutes(app, deps.poolRoutes);
-  if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
-  if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
-  if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);
 }

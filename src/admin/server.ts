@@ -5,7 +5,7 @@ import type { Ctx } from '../context.js';
 import { sleep } from '../lib/sleep.js';
 import { createUnixServer } from '../lib/unix-server.js';
 import { createReadOnlyRouter, followEngineSocket, type ReadOnlyAccess } from './read-only.js';
-import { type AdminDeps, createRouter } from './router.js';
+import { type AdminApi, createRouter } from './router.js';
 
 /** The server behind the admin socket. */
 export interface AdminServer {
@@ -28,8 +28,7 @@ const DRAIN_MS = 1000;
 const CHECK_MS = 5000;
 
 /** Creates the server of the admin API. It has its own socket, separate from the one for Docker's protocol. */
-export function createAdminServer(deps: AdminDeps, checkMs = CHECK_MS): AdminServer {
-  const router = createRouter(deps);
+export function createAdminServer(api: AdminApi, checkMs = CHECK_MS): AdminServer {
   const serving: Promise<Server>[] = [];
 
   /** Resolves to the server when ctx.signal has aborted. */
@@ -52,7 +51,7 @@ export function createAdminServer(deps: AdminDeps, checkMs = CHECK_MS): AdminSer
   return {
     serve(ctx, socketPath, readOnly) {
       if (serving.length > 0) return;
-      const admin = createUnixServer(router);
+      const admin = createUnixServer(createRouter(api));
       serving.push(
         keepListening(ctx, 'admin', admin, async () => {
           await mkdir(path.dirname(socketPath), { recursive: true, mode: 0o700 });
@@ -60,7 +59,7 @@ export function createAdminServer(deps: AdminDeps, checkMs = CHECK_MS): AdminSer
         }),
       );
       if (readOnly === undefined) return;
-      const limited = createUnixServer(createReadOnlyRouter(router, readOnly));
+      const limited = createUnixServer(createReadOnlyRouter(api, readOnly));
       serving.push(
         keepListening(ctx, 'read-only', limited, () =>
           followEngineSocket(readOnly, () => limited.listen(readOnly.socketPath)),

@@ -2,10 +2,16 @@
 import path from 'node:path';
 import { createClusterView } from '../admin/cluster-view.js';
 import type { VolumesMessage } from '../admin/messages.js';
-import type { AdminDeps } from '../admin/router.js';
-import type { PoolRouteDeps } from '../admin/routes/pools.js';
-import type { TrashRequests } from '../admin/routes/trash.js';
-import type { WorkloadRouteDeps } from '../admin/routes/workloads.js';
+import type { AdminRoute } from '../admin/route.js';
+import { clusterRoutes } from '../admin/routes/cluster.js';
+import { nodeRoutes } from '../admin/routes/nodes.js';
+import { operationRoutes } from '../admin/routes/operations.js';
+import { placementRoutes } from '../admin/routes/placement.js';
+import { poolRoutes } from '../admin/routes/pools.js';
+import { reportRoutes } from '../admin/routes/reports.js';
+import { type TrashRequests, trashRoutes } from '../admin/routes/trash.js';
+import { type VolumeRouteDeps, volumeRoutes } from '../admin/routes/volumes.js';
+import { workloadRoutes } from '../admin/routes/workloads.js';
 import { type AdminServer, createAdminServer } from '../admin/server.js';
 import type { Clustering } from './background/clustering.js';
 import type { Maintenance } from './background/maintenance.js';
@@ -13,9 +19,7 @@ import type { NodeRequests } from '../cluster/requests/nodes.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { VOLUME_ID } from '../dataplane/volume-id.js';
 import type { AppError } from '../errors.js';
-import { listInventories } from '../cluster/inventory/inventory.js';
 import { readJournal } from '../registrator/journal-records.js';
-import { listRoutes, listServices } from '../registrator/listing.js';
 import { keys } from '../cluster/state/keys.js';
 import type { Volumes } from '../volumes/build.js';
 import { forgetVolume } from '../volumes/requests/forgetting.js';
@@ -25,7 +29,6 @@ import { queryIo } from '../volumes/space/io-query.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { Services } from './services.js';
-import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import { plugin as snapshots } from '../services/snapshots/plugin.js';
 
@@ -42,7 +45,7 @@ export interface Serving {
   readonly clustering: Clustering;
   readonly nodeRequests: NodeRequests;
   readonly trashRequests: TrashRequests;
-  readonly resizes: ResizeRequests;
+  readonly resize: VolumeRouteDeps['resize'];
   readonly events: OwnEvents;
   readonly services: Services;
 }
@@ -59,7 +62,6 @@ const ENGINE_MS = 15_000;
 export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Refusing): AdminServer {
   const { host, cluster, volumes, maintenance } = parts;
   const { paths, shared, version } = host;
-  const { operations, records } = cluster;
   const serving = 'refusal' in mode ? null : mode;
   const view = createClusterView({
     node: host.identity.node,
@@ -69,21 +71,21 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     etcd: shared.location,
     formation: serving ? serving.clustering.view : null,
   });
-  const admin = createAdminServer({
-    log: ctx.log,
+  const reports = reportRoutes({
     health: () => ({ version, ...maintenance.health() }),
     cluster: () => view.cluster(ctx),
     nodes: () => view.nodes(ctx),
-    records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
     volumes: () => listVolumes(volumes.service.inspectAll(), volumes.deps),
-    forget: (volume) => forgetVolume(ctx, records, volume),
-    update: ({ volume, options }) =>
-      updateVolume(ctx, records, volume, options, serving?.services.apiOf(snapshots).checkSchedule),
+    neighbours: async () => (await serving?.clustering.neighbours()) ?? [],
+    records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
-    operationRoutes: { ctx, operations, nameOf: (node) => records.nodeName(node) },
-    ...('refusal' in mode ? { refusal: mode.refusal } : servingRoutesOf(ctx, parts, mode)),
+  });
+  const admin = createAdminServer({
+    routes: serving ? [...reports, ...servingRoutes(ctx, parts, serving)] : reports,
+    refusal: 'refusal' in mode ? mode.refusal : null,
+    log: ctx.log,
   });
   admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')), {
     socketPath: paths.view(`${paths.run}-read-only.sock`),
@@ -94,41 +96,34 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
   return admin;
 }
 
-function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<AdminDeps> {
-  return {
-    requests: mode.clustering.requests,
-    neighbours: mode.clustering.neighbours,
-    nodeRequests: mode.nodeRequests,
-    trashRequests: mode.trashRequests,
-    resizes: mode.resizes,
-    addServiceRoutes: mode.services.routes,
-    placement: parts.volumes.scheduling,
-    poolRoutes: poolRoutesOf(ctx, parts, mode),
-    workloadRoutes: workloadRoutesOf(ctx, parts),
-  };
-}
-
-function workloadRoutesOf(ctx: Ctx, { cluster, host }: AdminParts): WorkloadRouteDeps {
-  const { state } = host.shared;
-  return {
-    inventory: async () => ({ hosts: await listInventories(ctx, state) }),
-    services: async () => ({
-      services: await listServices(ctx, state),
-      routes: await listRoutes(ctx, state),
+/** The routes that a plugin lacks if it only lists its volumes. */
+function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRoute[] {
+  const { host, cluster, volumes, maintenance } = parts;
+  const { operations, records } = cluster;
+  const { services } = serving;
+  return [
+    ...volumeRoutes({
+      forget: (volume) => forgetVolume(ctx, records, volume),
+      update: (volume, options) =>
+        updateVolume(ctx, records, volume, options, services.apiOf(snapshots).checkSchedule),
+      resize: serving.resize,
     }),
-    io: async (volume) => ({ sample: await queryIo(ctx, cluster, volume) }),
-  };
-}
-
-function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { events }: Serving): PoolRouteDeps {
-  return {
-    ctx,
-    events,
-    pools: volumes.pools,
-    cephPools: volumes.cephPools,
-    importImage: volumes.importImage,
-    publish: () => maintenance.publishNode(),
-  };
+    ...trashRoutes(serving.trashRequests),
+    ...poolRoutes({
+      ctx,
+      events: serving.events,
+      pools: volumes.pools,
+      cephPools: volumes.cephPools,
+      importImage: volumes.importImage,
+      publish: () => maintenance.publishNode(),
+    }),
+    ...placementRoutes(volumes.scheduling),
+    ...operationRoutes({ ctx, operations, nameOf: (node) => records.nodeName(node) }),
+    ...workloadRoutes({ ctx, state: host.shared.state, sampleIo: (volume) => queryIo(ctx, cluster, volume) }),
+    ...nodeRoutes(serving.nodeRequests),
+    ...clusterRoutes(serving.clustering.requests),
+    ...services.routes,
+  ];
 }
 
 /** Does not measure in a shared pool: that takes long for each volume, and the pool may be away. */

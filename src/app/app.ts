@@ -141,7 +141,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   const parts = { host, cluster, volumes, trashRequests, driver: service };
   const core = buildCore(parts);
   const services = startServices(ctx, core, plugin.services);
-  const { relieveLostHosts, resizes } = startOperations(ctx, parts, core, services.kinds);
+  const { relieveLostHosts, resize } = startOperations(ctx, parts, core, services.kinds);
   background = startBackground(ctx, { plugin, host, cluster, volumes, core, services, relieveLostHosts });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.
@@ -152,7 +152,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     state: cluster.state,
     operations: cluster.operations,
   });
-  const serving = { clustering, nodeRequests, trashRequests, resizes, events: core.events, services };
+  const serving = { clustering, nodeRequests, trashRequests, resize, events: core.events, services };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }
 

@@ -1,5 +1,5 @@
 /** Starts the runner with the kinds of operations of the core and of the services. */
-import type { ResizeRequests } from '../admin/routes/resize.js';
+import type { VolumeRouteDeps } from '../admin/routes/volumes.js';
 import type { Ctx } from '../context.js';
 import { relieveLostHosts } from '../operations/lost-hosts.js';
 import type { OperationKind } from '../operations/operation.js';
@@ -9,7 +9,7 @@ import type { Core } from '../services/core.js';
 import type { CoreParts } from './core.js';
 
 export interface RunningOperations {
-  readonly resizes: ResizeRequests;
+  readonly resize: VolumeRouteDeps['resize'];
   /** Returns the names of the volumes whose controller this host has become. */
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
@@ -37,7 +37,7 @@ export function startOperations(
     converge: (caller, name) => work.lockAndConverge(caller, name),
   });
   return {
-    resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
+    resize: (volume, size) => beginResize(ctx, resizing, volume, size),
     relieveLostHosts: (caller) =>
       relieveLostHosts(caller, { node, records, liveness, failoverAfterMs, duplicate, operations, kinds }),
   };

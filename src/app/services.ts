@@ -1,5 +1,5 @@
 /** Starts the services of the list, and combines what they bring. */
-import type { Express } from 'express';
+import type { AdminRoute } from '../admin/route.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
@@ -15,7 +15,7 @@ export interface Services {
   readonly kinds: readonly OperationKind[];
   readonly tasks: readonly ServiceTask[];
   readonly metrics: readonly MetricGroup<unknown>[];
-  readonly routes: (app: Express) => void;
+  readonly routes: readonly AdminRoute[];
   problems(): Readonly<Record<string, string>>;
   onDockerEvent(item: StreamItem): void;
   close(): Promise<void>;
@@ -42,9 +42,7 @@ export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlu
     metrics: plugins.flatMap((plugin) =>
       (plugin.metrics ?? []).map((group) => readingFrom(apiOf(plugin), group)),
     ),
-    routes(app) {
-      for (const service of all) service.routes?.(app);
-    },
+    routes: all.flatMap((service) => service.routes ?? []),
     problems: () => Object.fromEntries(all.flatMap((service) => Object.entries(service.problems?.() ?? {}))),
     onDockerEvent(item) {
       for (const service of all) service.onDockerEvent?.(item);

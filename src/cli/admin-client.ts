@@ -6,7 +6,7 @@ import { askSocket, notListening, type SocketRequest } from './socket-request.js
 import { exitCodes, Failure } from './command.js';
 import { needsGroup, needsRoot } from './sudo.js';
 import { explainUnreachable, PluginStarting, type SocketSituation } from './unreachable.js';
-import type { AdminClient, Query } from './clients.js';
+import { type AdminCall, type AdminClient, adminClientOf } from './clients.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
@@ -64,17 +64,21 @@ export function createAdminClient(situation: ClientSituation, usualMs = TIMEOUT_
     throw failureFrom(request, socketPath, answer, sudoLine);
   }
 
-  return {
-    async get<Message>(path: string, query: Query = {}, timeoutMs?: number) {
-      return (await ask({ method: 'GET', path: path + queryString(query) }, timeoutMs)) as Message;
-    },
-    async post<Message>(path: string, body: object, timeoutMs?: number) {
-      return (await ask({ method: 'POST', path, body: JSON.stringify(body) }, timeoutMs)) as Message;
-    },
-    async remove(path: string, query: Query = {}) {
-      await ask({ method: 'DELETE', path: path + queryString(query) });
-    },
-  };
+  return adminClientOf((call) => ask(requestOf(call), call.timeoutMs));
+}
+
+/** Puts the fields that the path names into it, and the others into the body or the query. */
+function requestOf({ method, path: pattern, input }: AdminCall): SocketRequest {
+  const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
+  const path = pattern.replaceAll(/:(\w+)/g, (_, name: string) => {
+    const part = encodeURIComponent(String(fields.get(name)));
+    fields.delete(name);
+    return part;
+  });
+  if (method === 'POST') return { method, path, body: JSON.stringify(Object.fromEntries(fields)) };
+  const query = new URLSearchParams();
+  for (const [name, value] of fields) query.set(name, String(value));
+  return { method, path: fields.size === 0 ? path : `${path}?${query.toString()}` };
 }
 
 /** Tells a plugin that hangs from a request that takes long. The plugin answers this one from memory. */
@@ -92,11 +96,6 @@ function unfinished({ method }: SocketRequest, timeoutMs: number): Failure {
   const warning =
     method === 'GET' ? '' : '. The plugin may still make the change: check before you try again';
   return new Failure(exitCodes.failed, text + warning);
-}
-
-function queryString(query: Query): string {
-  const given = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
-  return given.length === 0 ? '' : `?${new URLSearchParams(given).toString()}`;
 }
 
 function failureFrom(

@@ -1,14 +1,42 @@
-/** The two servers that commands use. admin-client.ts and engine-client.ts implement these interfaces. */
+/** The two servers that commands use. admin-client.ts and engine-client.ts send the requests. */
+import type { AnswerOf, InputOf, PathOf } from '../admin/contract.js';
+import type { Method } from '../admin/route.js';
 
-/** The parameters in the query of a request. Those that are undefined are left out. */
-export type Query = Readonly<Record<string, string | undefined>>;
+/** `timeoutMs` limits the whole exchange. A caller can leave out an input that has no required field. */
+type Arguments<Fields> =
+  Record<string, never> extends Fields
+    ? [input?: Fields, timeoutMs?: number]
+    : [input: Fields, timeoutMs?: number];
 
-/** The admin socket of the plugin. Each method rejects with a Failure. `timeoutMs` limits the whole exchange. */
+type Caller<RouteMethod extends Method> = <RoutePath extends PathOf<RouteMethod>>(
+  path: RoutePath,
+  ...rest: Arguments<InputOf<RouteMethod, RoutePath>>
+) => Promise<AnswerOf<RouteMethod, RoutePath>>;
+
+/** The admin socket of the plugin. Each call rejects with a Failure. */
 export interface AdminClient {
-  get<Message>(path: string, query?: Query, timeoutMs?: number): Promise<Message>;
-  post<Message>(path: string, body: object, timeoutMs?: number): Promise<Message>;
-  /** Sends a DELETE request. */
-  remove(path: string, query?: Query): Promise<void>;
+  readonly get: Caller<'GET'>;
+  readonly post: Caller<'POST'>;
+  readonly remove: Caller<'DELETE'>;
+}
+
+/** One call of an `AdminClient`. */
+export interface AdminCall {
+  readonly method: Method;
+  /** As the route declares it, such as `/v1/nodes/:node`. */
+  readonly path: string;
+  readonly input: Readonly<Record<string, unknown>>;
+  readonly timeoutMs: number | undefined;
+}
+
+/** Gives the types of the routes to a function that sends calls. */
+export function adminClientOf(send: (call: AdminCall) => Promise<unknown>): AdminClient {
+  const caller =
+    (method: Method) =>
+    (path: string, input = {}, timeoutMs?: number) =>
+      send({ method, path, input, timeoutMs });
+  // The cast: the command trusts the plugin to answer as its routes declare.
+  return { get: caller('GET'), post: caller('POST'), remove: caller('DELETE') } as AdminClient;
 }
 
 /** The Docker engine that the docker command uses. */

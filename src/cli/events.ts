@@ -1,5 +1,5 @@
 /** Shows past Docker events from the journals of all hosts. */
-import type { EventMessage, EventsMessage } from '../admin/messages.js';
+import type { EventMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
 import { count, table } from './output/table.js';
@@ -20,7 +20,7 @@ export const showEvents: Run<EventsOptions> = async (call, context) => {
   const name = call.options.node;
   const node = name === undefined ? undefined : findNode(nodes, name);
   if (node instanceof Failure) throw node;
-  const { events, truncated, damaged } = await context.admin.get<EventsMessage>('/v1/events', {
+  const { events, truncated, damaged } = await context.admin.get('/v1/events', {
     since: call.options.since,
     until: call.options.until,
     type: call.options.type.length > 0 ? call.options.type.join(',') : undefined,

@@ -1,14 +1,8 @@
 /** The commands `volume import` and `project import`. An import does not need its command to go on. */
 import { realpath, stat } from 'node:fs/promises';
-import type {
-  BegunImport,
-  BegunProjectImport,
-  ImageImportRequest,
-  ProjectImportRequest,
-  RemarksMessage,
-  VolumeImportRequest,
-} from '../admin/messages.js';
+import type { InputOf } from '../admin/contract.js';
 import { plain } from '../lib/text.js';
+import type { BegunImport } from '../services/imports/imports.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { followOperation } from './operations.js';
 import {
@@ -33,13 +27,13 @@ interface VolumeImportOptions extends ImportOptions {
 /** Runs `volume import`. */
 export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = ''], options }, context) => {
   if (options.rbdImage !== undefined) return importImage(context, volume, options.rbdImage, options);
-  const request: VolumeImportRequest = {
+  const request: InputOf<'POST', '/v1/imports/volumes'> = {
     volume,
     from: options.from === undefined ? undefined : await findDirectory(options.from),
     options: optionsOf(options.opt),
     recreate: options.recreate,
   };
-  const begun = await context.admin.post<BegunImport>('/v1/imports/volumes', request, CHANGE_TIMEOUT_MS);
+  const begun = await context.admin.post('/v1/imports/volumes', request, CHANGE_TIMEOUT_MS);
   return { document: { volume, ...begun }, text: `${volume}\n`, notes: await follow(context, begun) };
 };
 
@@ -54,8 +48,8 @@ async function importImage(
       exitCodes.usage,
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
-  const request: ImageImportRequest = { volume, image, options: optionsOf(opt) };
-  const { remarks } = await admin.post<RemarksMessage>('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
+  const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: optionsOf(opt) };
+  const { remarks } = await admin.post('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }
 
@@ -65,17 +59,13 @@ export const importProject: Run<ImportOptions> = async ({ names: [project = ''],
     composeProjectOf(await describeProject(context, project)),
   );
   const copied = (configuration.services ?? []).map(({ name, copiedPaths }) => [name, copiedPaths] as const);
-  const request: ProjectImportRequest = {
+  const request: InputOf<'POST', '/v1/imports/projects'> = {
     project,
     copiedPaths: Object.fromEntries(copied),
     options: optionsOf(options.opt),
     recreate: options.recreate,
   };
-  const begun = await context.admin.post<BegunProjectImport>(
-    '/v1/imports/projects',
-    request,
-    CHANGE_TIMEOUT_MS,
-  );
+  const begun = await context.admin.post('/v1/imports/projects', request, CHANGE_TIMEOUT_MS);
   const notes = [
     ...(begun.operation === null ? [`project ${project} has no local volumes of its own to import`] : []),
     ...(await follow(context, begun)),

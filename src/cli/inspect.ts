@@ -1,6 +1,6 @@
 /** What the commands that take names of objects have in common. */
 import { few, nearest, quote } from '../lib/text.js';
-import { type Call, type CommandContext, exitCodes, Failure, type Output } from './command.js';
+import { type Call, exitCodes, Failure, type Output } from './command.js';
 import { json } from './output/table.js';
 
 /** The options of the commands `inspect`. */
@@ -27,19 +27,9 @@ export function showFound<Thing extends object>(
 }
 
 /**
- * Deletes each object that the user names. Continues after a failure, unless the plugin does not answer.
- * @param field lists the deleted objects in the JSON output
+ * Sends a request for each object that the user names. Continues after a failure, unless the plugin does not answer.
+ * @param field lists the objects whose request has succeeded in the JSON output
  */
-export function removeEach(
-  { names }: Call,
-  { admin }: CommandContext,
-  path: string,
-  field: string,
-): Promise<Output> {
-  return forEachName(names, field, (name) => admin.remove(`${path}/${encodeURIComponent(name)}`));
-}
-
-/** Like `removeEach`, with any request that removes one object. */
 export async function forEachName(
   names: readonly string[],
   field: string,

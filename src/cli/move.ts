@@ -1,5 +1,4 @@
 /** The command `volume move`. */
-import type { BegunMoveMessage, VolumeMoveRequest } from '../admin/messages.js';
 import type { Run } from './command.js';
 import { followMove } from './operations.js';
 
@@ -11,8 +10,12 @@ export interface MoveOptions {
 
 /** Begins a move, and prints its progress until it has ended. The move does not need this command to go on. */
 export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node], options }, context) => {
-  const request: VolumeMoveRequest = { volume, node, pool: options.pool, restart: options.restart };
-  const { id } = await context.admin.post<BegunMoveMessage>('/v1/moves', request);
+  const { id } = await context.admin.post('/v1/moves', {
+    volume,
+    node,
+    pool: options.pool,
+    restart: options.restart,
+  });
   if (id === null) return { document: {}, text: `${volume}\n`, notes: [`volume ${volume} is there already`] };
   context.printError(
     `The move goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,

@@ -1,12 +1,7 @@
 /** Changes one node: its labels, whether it is drained, or whether it belongs to the cluster. */
-import type {
-  BegunMessage,
-  ClusterMessage,
-  DrainRequest,
-  NodeMessage,
-  NodeSettingsMessage,
-  NodeSettingsRequest,
-} from '../admin/messages.js';
+import type { AnswerOf } from '../admin/contract.js';
+import type { NodeMessage } from '../admin/messages.js';
+import type { NodeChange } from '../cluster/requests/nodes.js';
 import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
@@ -68,8 +63,7 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
     for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
     await changeSettings(context, found, { drained: true });
   }
-  const request: DrainRequest = { node: node.id, restart };
-  const { id } = await context.admin.post<BegunMessage>('/v1/drains', request);
+  const { id } = await context.admin.post('/v1/drains', { node: node.id, restart });
   const drain = await followMove(context, id);
   return {
     document: drain,
@@ -80,7 +74,7 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
 
 /** Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures. */
 async function warnOfFewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode): Promise<string[]> {
-  const { formation } = await admin.get<ClusterMessage>('/v1/cluster');
+  const { formation } = await admin.get('/v1/cluster');
   if (formation === undefined) return [];
   const before = votersFor(formation.voters, nodes);
   const rest = nodes.filter((other) => other !== node);
@@ -97,7 +91,7 @@ async function warnOfFewerVoters({ admin }: CommandContext, { node, nodes }: Fou
 export const removeNode: Run<RemoveOptions> = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
   const force = call.options.force ? '1' : undefined;
-  await context.admin.remove(`/v1/nodes/${encodeURIComponent(node.id)}`, { force });
+  await context.admin.remove('/v1/nodes/:node', { node: node.id, force });
   const notes = await untilMemberIsGone(context, node.id);
   return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n`, notes };
 };
@@ -110,7 +104,7 @@ async function untilMemberIsGone(context: CommandContext, removed: string): Prom
   try {
     await waitFor(context, {
       timeoutMs: MEMBER_MS,
-      poll: (pollMs) => context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
+      poll: (pollMs) => context.admin.get('/v1/cluster', {}, pollMs),
       missing: ({ formation }) =>
         formation?.members.some(({ node, healthy }) => !healthy && (node === null || node === removed))
           ? 'removing its etcd member'
@@ -124,17 +118,16 @@ async function untilMemberIsGone(context: CommandContext, removed: string): Prom
   }
 }
 
-interface NodeSettings extends NodeSettingsMessage {
+interface NodeSettings extends Pick<AnswerOf<'POST', '/v1/nodes/:node/settings'>, 'labels' | 'drained'> {
   readonly node: string;
 }
 
 async function changeSettings(
   { admin }: CommandContext,
   { node }: FoundNode,
-  request: NodeSettingsRequest,
+  request: NodeChange,
 ): Promise<NodeSettings> {
-  const path = `/v1/nodes/${encodeURIComponent(node.id)}/settings`;
-  const { labels, drained } = await admin.post<NodeSettingsMessage>(path, request);
+  const { labels, drained } = await admin.post('/v1/nodes/:node/settings', { node: node.id, ...request });
   return { node: node.id, labels, drained };
 }
 

@@ -30,7 +30,7 @@ export const inspectNodes: Run<InspectOptions> = async (call, context) => {
 
 /** Asks the plugin for all nodes of the cluster. */
 export function askNodes({ admin }: Pick<CommandContext, 'admin'>): Promise<NodesMessage> {
-  return admin.get<NodesMessage>('/v1/nodes');
+  return admin.get('/v1/nodes');
 }
 
 /** Finds a node by its name, its ID, or the start of its ID. Returns a Failure unless exactly one node matches. */

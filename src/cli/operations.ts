@@ -1,15 +1,13 @@
 /** Lists, follows and cancels operations. */
-import type { OperationMessage, OperationsMessage } from '../admin/messages.js';
+import type { OperationMessage } from '../admin/messages.js';
 import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from './command.js';
-import { removeEach } from './inspect.js';
+import { forEachName } from './inspect.js';
 import { size, table } from './output/table.js';
 import { waitFor } from './wait.js';
 
-const PATH = '/v1/operations';
-
 /** Runs `operation ls`. */
 export const listOperations: Run<QuietOption> = async (call, context) => {
-  const { operations } = await context.admin.get<OperationsMessage>(PATH);
+  const { operations } = await context.admin.get('/v1/operations');
   const rows = operations.map((one) => [one.id, one.kind, one.subject, one.host, one.state, detailsOf(one)]);
   const text = call.options.quiet
     ? operations.map(({ id }) => `${id}\n`).join('')
@@ -18,7 +16,8 @@ export const listOperations: Run<QuietOption> = async (call, context) => {
 };
 
 /** Runs `operation cancel`. */
-export const cancelOperations: Run = (call, context) => removeEach(call, context, PATH, 'canceled');
+export const cancelOperations: Run = ({ names }, { admin }) =>
+  forEachName(names, 'canceled', (id) => admin.remove('/v1/operations/:id', { id }));
 
 /**
  * Prints the steps of an operation, and returns it when it has succeeded.
@@ -68,7 +67,7 @@ async function follow(
   const operation = await waitFor(context, {
     timeoutMs,
     async poll(limitMs) {
-      const { operations } = await context.admin.get<OperationsMessage>(PATH, {}, limitMs);
+      const { operations } = await context.admin.get('/v1/operations', {}, limitMs);
       const seen = operations.find((one) => one.id === id);
       if (seen) printProgress(seen);
       if (seen) onSeen?.(seen);

@@ -1,13 +1,7 @@
 /** The commands `pool ...`. */
 import path from 'node:path';
-import type {
-  RemarksMessage,
-  CephPoolRequest,
-  DefaultPoolMessage,
-  PoolMessage,
-  PoolRemovalMessage,
-  PoolsMessage,
-} from '../admin/messages.js';
+import type { InputOf } from '../admin/contract.js';
+import type { PoolView } from '../volumes/pools/pool-service.js';
 import { readCephFiles } from './ceph-files.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { forEachName } from './inspect.js';
@@ -33,7 +27,7 @@ interface CreateOptions {
 
 /** The command `pool ls`. */
 export const listPools: Run<{ readonly quiet: boolean }> = async ({ options: { quiet } }, { admin }) => {
-  const { pools } = await admin.get<PoolsMessage>('/v1/pools', {}, LIST_MS);
+  const { pools } = await admin.get('/v1/pools', {}, LIST_MS);
   const names = [...new Set(pools.map(({ name }) => `${name}\n`))];
   const heads = ['NAME', 'HOST', 'KIND', 'SIZE', 'FREE', 'RESERVED', 'VOLUMES', 'SNAPSHOTS'];
   const problems = pools.filter(({ problem }) => problem !== '');
@@ -47,7 +41,7 @@ export const listPools: Run<{ readonly quiet: boolean }> = async ({ options: { q
   };
 };
 
-function row(pool: PoolMessage): readonly string[] {
+function row(pool: PoolView): readonly string[] {
   const { name, host, kind, sizeBytes, freeBytes, claimedBytes, volumes, hasInstantSnapshots } = pool;
   const space = [sizeBytes, freeBytes, claimedBytes].map((bytes) => (sizeBytes === 0 ? '-' : size(bytes)));
   const snapshots = hasInstantSnapshots === null ? '-' : hasInstantSnapshots ? 'instant' : 'copy';
@@ -83,17 +77,23 @@ async function createCephPool(
     );
   const { files, ...login } = await readCephFiles({ conf, keyring, user });
   if (conf === undefined || keyring === undefined) context.printError(`Using ${files.join(' and ')}\n`);
-  const request: CephPoolRequest = { name, ...login, rbdPool, namespace, force, isDefault: options.default };
-  const { remarks } = await context.admin.post<RemarksMessage>('/v1/pools/ceph', request, CHANGE_MS);
+  const request: InputOf<'POST', '/v1/pools/ceph'> = {
+    name,
+    ...login,
+    rbdPool,
+    namespace,
+    force,
+    isDefault: options.default,
+  };
+  const { remarks } = await context.admin.post('/v1/pools/ceph', request, CHANGE_MS);
   return { document: { name }, text: `${name}\n`, notes: remarks };
 }
 
 /** The command `pool default`. */
 export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
-  const route = '/v1/pools/default';
   const document = await (name === undefined
-    ? admin.get<DefaultPoolMessage>(route)
-    : admin.post<DefaultPoolMessage>(route, { name }));
+    ? admin.get('/v1/pools/default')
+    : admin.post('/v1/pools/default', { name }));
   return { document, text: `${document.name}\n` };
 };
 
@@ -108,7 +108,7 @@ export const removePools: Run<{ readonly force: boolean }> = async ({ names, opt
   const remarks: string[] = [];
   const output = await forEachName(names, 'removed', async (name) => {
     const body = options.force ? { name, force: true } : { name };
-    const { remark } = await admin.post<PoolRemovalMessage>('/v1/pools/remove', body, CHANGE_MS);
+    const { remark } = await admin.post('/v1/pools/remove', body, CHANGE_MS);
     if (remark !== '') remarks.push(remark);
   });
   return { ...output, notes: [...remarks, ...(output.notes ?? [])] };

@@ -1,5 +1,4 @@
 /** The command `volume resize`. */
-import type { BegunMessage, ResizeRequest } from '../admin/messages.js';
 import type { Run } from './command.js';
 import { followOperation } from './operations.js';
 
@@ -8,8 +7,7 @@ const TIMEOUT_MS = 10 * 60_000;
 
 /** Begins a resize, and prints its steps until it has ended. The resize does not need this command to go on. */
 export const resizeVolume: Run = async ({ names: [volume = '', size = ''] }, context) => {
-  const request: ResizeRequest = { volume, size };
-  const { id } = await context.admin.post<BegunMessage>('/v1/resizes', request);
+  const { id } = await context.admin.post('/v1/resizes', { volume, size });
   const resize = await followOperation(context, id, TIMEOUT_MS);
   return { document: resize, text: `${volume}\n`, notes: resize.remark === '' ? [] : [resize.remark] };
 };

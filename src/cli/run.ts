@@ -50,8 +50,8 @@ async function run(program: Program): Promise<ExitCode> {
   const { globals, rest } = splitGlobals(program.args);
   const [first = '', ...more] = rest;
   if (first.startsWith('__complete')) {
-    const get: AdminClient['get'] = async (path, query) =>
-      (await createContext(program, globals, socketOf(more), COMPLETION_MS)).admin.get(path, query);
+    const get: AdminClient['get'] = async (path, ...input) =>
+      (await createContext(program, globals, socketOf(more), COMPLETION_MS)).admin.get(path, ...input);
     await program.print(await complete(more, { get }));
     return exitCodes.ok;
   }

@@ -1,6 +1,5 @@
 /** `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the default placement. */
 import { json } from 'node:stream/consumers';
-import type { PlacementMessage, ScheduleMessage, ScheduleRequest } from '../admin/messages.js';
 import { PROJECT_LABEL } from '../lib/container-labels.js';
 import { splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
@@ -23,8 +22,10 @@ interface DefaultOptions {
 /** Runs `schedule explain`. */
 export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
   if (call.options.container) return explainContainer(call);
-  const request: ScheduleRequest = { name: call.names[0] ?? '', options: optionsOf(call.options.opt) };
-  const { hosts } = await context.admin.post<ScheduleMessage>('/v1/schedule', request);
+  const { hosts } = await context.admin.post('/v1/schedule', {
+    name: call.names[0] ?? '',
+    options: optionsOf(call.options.opt),
+  });
   const chosen = hosts.find(({ isPossible }) => isPossible);
   const rows = hosts.map((host) => {
     const answer = host === chosen ? 'chosen' : host.isPossible ? 'possible' : 'no';
@@ -58,9 +59,9 @@ async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
 export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
   const [isReset, isSet] = [call.options.clear, call.names.length > 0];
   if (isReset && isSet) throw new Failure(exitCodes.usage, 'use either --clear or OPTION=VALUE, not both');
-  const request: PlacementMessage = { options: call.names.join(' ') };
+  const request = { options: call.names.join(' ') };
   const { options } = await (isReset || isSet
-    ? context.admin.post<PlacementMessage>('/v1/placement', request)
-    : context.admin.get<PlacementMessage>('/v1/placement'));
+    ? context.admin.post('/v1/placement', request)
+    : context.admin.get('/v1/placement'));
   return { document: { options }, text: `${options === '' ? 'strategy=local' : options}\n` };
 };

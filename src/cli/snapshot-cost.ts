@@ -1,5 +1,5 @@
 /** Tells users what a snapshot costs, and asks before it holds writers for long. */
-import type { SnapshotCostMessage } from '../admin/messages.js';
+import type { SnapshotCost } from '../dataplane/pools/snapshots.js';
 import { type CommandContext, exitCodes, Failure } from './command.js';
 import { size, span } from './output/table.js';
 
@@ -22,7 +22,7 @@ const NOTICEABLE_MS = 1000;
 export async function confirmSnapshotCost(
   context: CommandContext,
   subject: string,
-  cost: SnapshotCostMessage,
+  cost: SnapshotCost,
   { yes }: YesOption,
 ): Promise<number | undefined> {
   if (!cost.isInstant || cost.holdMs >= NOTICEABLE_MS) context.printError(`${describeCost(subject, cost)}\n`);
@@ -38,7 +38,7 @@ export async function confirmSnapshotCost(
 }
 
 /** Says how much a snapshot copies, and how long writers wait. */
-export function describeCost(subject: string, { isInstant, copyBytes, holdMs }: SnapshotCostMessage): string {
+export function describeCost(subject: string, { isInstant, copyBytes, holdMs }: SnapshotCost): string {
   const work = isInstant
     ? `The snapshot of ${subject} copies no data.`
     : `The snapshot of ${subject} is a copy of ${size(copyBytes)}.`;

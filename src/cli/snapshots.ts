@@ -1,14 +1,6 @@
 /** The commands that take, list, inspect and remove snapshots, and roll back to them. */
-import type {
-  BegunMessage,
-  RollBackRequest,
-  SnapshotCostMessage,
-  SnapshotMessage,
-  SnapshotsMessage,
-  TakeSnapshotRequest,
-  VolumesMessage,
-} from '../admin/messages.js';
 import { parseSnapshotName, parseSnapshotReference } from '../lib/snapshot-names.js';
+import type { SnapshotMessage } from '../services/snapshots/admin-routes.js';
 import type { AdminClient } from './clients.js';
 import { exitCodes, Failure, type QuietOption, type Run } from './command.js';
 import { forEachName, type InspectOptions, notFound, showFound } from './inspect.js';
@@ -16,7 +8,6 @@ import { followOperation } from './operations.js';
 import { facts, size, span, table } from './output/table.js';
 import { confirmSnapshotCost, type YesOption } from './snapshot-cost.js';
 
-const PATH = '/v1/snapshots';
 /** A copy of a large volume takes hours. */
 const COPY_TIMEOUT_MS = 24 * 3_600_000;
 /** The pool needs time for each piece of a snapshot that it deletes. */
@@ -26,10 +17,9 @@ const REMOVE_TIMEOUT_MS = 120_000;
 export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name], options }, context) => {
   const { admin } = context;
   if (name !== undefined) asUsage(() => parseSnapshotName(name));
-  const cost = await admin.get<SnapshotCostMessage>(`${PATH}/cost`, { volume });
+  const cost = await admin.get('/v1/snapshots/cost', { volume });
   const maxHoldMs = await confirmSnapshotCost(context, `volume ${volume}`, cost, options);
-  const request: TakeSnapshotRequest = { volume, name, maxHoldMs };
-  const { id } = await admin.post<BegunMessage>(PATH, request);
+  const { id } = await admin.post('/v1/snapshots', { volume, name, maxHoldMs });
   await followOperation(context, id, COPY_TIMEOUT_MS);
   const snapshot = (await snapshotsOf(admin, volume)).find(({ operation }) => operation === id);
   if (snapshot) return { document: snapshot, text: `${referenceOf(snapshot)}\n` };
@@ -46,8 +36,7 @@ export const rollBack: Run<RollbackOptions> = async (
   context,
 ) => {
   const { volume } = asUsage(() => parseSnapshotReference(snapshot));
-  const request: RollBackRequest = { snapshot, restart };
-  const { id } = await context.admin.post<BegunMessage>(`${PATH}/rollback`, request);
+  const { id } = await context.admin.post('/v1/snapshots/rollback', { snapshot, restart });
   context.printError(
     `The rollback goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
   );
@@ -92,16 +81,16 @@ export const removeSnapshots: Run<{ readonly force: boolean }> = (
 ) => {
   for (const text of names) asUsage(() => parseSnapshotReference(text));
   return forEachName(names, 'removed', (snapshot) =>
-    admin.post(`${PATH}/remove`, { snapshot, force }, REMOVE_TIMEOUT_MS),
+    admin.post('/v1/snapshots/remove', { snapshot, force }, REMOVE_TIMEOUT_MS),
   );
 };
 
 async function snapshotsOf(admin: AdminClient, volume: string): Promise<readonly SnapshotMessage[]> {
-  return (await admin.get<SnapshotsMessage>(PATH, { volume })).snapshots;
+  return (await admin.get('/v1/snapshots', { volume })).snapshots;
 }
 
 async function volumesWithSnapshots(admin: AdminClient): Promise<string[]> {
-  const { volumes } = await admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await admin.get('/v1/volumes');
   return volumes.filter(({ status }) => status.snapshots !== undefined).map(({ name }) => name);
 }
 

@@ -1,5 +1,5 @@
 /** The commands that remove volumes and restore them, and the table of `volume ls --deleted`. */
-import type { DeletedVolumeMessage, RestoreMessage } from '../admin/messages.js';
+import type { DeletedVolumeView } from '../volumes/trash/deleted-volumes.js';
 import type { Run } from './command.js';
 import { forEachName } from './inspect.js';
 import { count, size, span, table } from './output/table.js';
@@ -12,8 +12,8 @@ export const removeVolumes: Run<{ readonly now: boolean }> = ({ names, options: 
   forEachName(names, 'removed', (name) => admin.post('/v1/trash/remove', { name, now }, TIMEOUT_MS));
 
 /** The command `volume restore`. */
-export const restoreVolume: Run = async ({ names: [name, newName] }, { admin }) => {
-  const answer = await admin.post<RestoreMessage>('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
+export const restoreVolume: Run = async ({ names: [name = '', newName] }, { admin }) => {
+  const answer = await admin.post('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
   const { restored, others, purged } = answer;
   const note =
     `this is the volume ${restored.name} that was deleted last (${restored.deletedAt}). The trash still has ` +
@@ -27,11 +27,11 @@ export const restoreVolume: Run = async ({ names: [name, newName] }, { admin }) 
 };
 
 /** Formats deleted volumes for people. */
-export function deletedTable(volumes: readonly DeletedVolumeMessage[]): string {
+export function deletedTable(volumes: readonly DeletedVolumeView[]): string {
   return table(['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETED', 'KEPT FOR'], volumes.map(row));
 }
 
-function row(volume: DeletedVolumeMessage): readonly string[] {
+function row(volume: DeletedVolumeView): readonly string[] {
   const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;
   const between = (fromMs: number, toMs: number) => span(Math.max(0, toMs - fromMs) / 1000);
   const age = between(Date.parse(deletedAt), Date.now());

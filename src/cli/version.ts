@@ -1,5 +1,4 @@
 import { hostname } from 'node:os';
-import type { HealthMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
 import { facts } from './output/table.js';
 
@@ -8,7 +7,7 @@ export const showVersion: Run = async (_call, context) => {
   const client = { version: context.version, node: process.version };
   const own = ['docker openebs', client.version] as const;
   try {
-    const { version, node } = await context.admin.get<HealthMessage>('/v1/health');
+    const { version, node } = await context.admin.get('/v1/health');
     return {
       document: { client, plugin: { version, node }, error: '' },
       text: facts([own, ['plugin', `${version} on host ${hostname()}`]]),

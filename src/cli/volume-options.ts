@@ -1,5 +1,5 @@
 /** Reads the options of a volume from the command line, and runs `volume update`. */
-import type { UpdateRequest } from '../admin/messages.js';
+import type { InputOf } from '../admin/contract.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure, type Run } from './command.js';
 
@@ -14,7 +14,7 @@ export const updateVolume: Run<UpdateOptions> = async (
 ) => {
   if (opt.length === 0)
     throw new Failure(exitCodes.usage, 'nothing to change: give an option, such as -o snapshots=daily:7');
-  const request: UpdateRequest = { volume, options: optionsOf(opt) };
+  const request: InputOf<'POST', '/v1/volumes/update'> = { volume, options: optionsOf(opt) };
   await admin.post('/v1/volumes/update', request);
   return { document: request, text: `${volume}\n` };
 };

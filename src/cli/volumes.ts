@@ -1,8 +1,8 @@
 /** Lists, inspects and forgets volumes. */
-import type { NodesMessage, TrashMessage, VolumesMessage } from '../admin/messages.js';
+import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
-import { type InspectOptions, notFound, removeEach, showFound } from './inspect.js';
+import { type InspectOptions, notFound, forEachName, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
 import { facts, size, span, table } from './output/table.js';
 import { deletedTable } from './trash.js';
@@ -20,7 +20,7 @@ export const listVolumes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const matches = filterOf(call.options.filter, nodes);
   if (call.options.deleted) return listDeleted(context, matches, call.options.quiet);
-  const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await context.admin.get('/v1/volumes');
   const found = volumes.filter(matches).sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     document: { volumes: found },
@@ -39,7 +39,7 @@ async function listDeleted(
   matches: (volume: Filtered) => boolean,
   isQuiet: boolean,
 ): Promise<Output> {
-  const { volumes } = await admin.get<TrashMessage>('/v1/trash');
+  const { volumes } = await admin.get('/v1/trash');
   const found = volumes.filter((volume) => matches({ name: volume.name, status: volume }));
   const text = isQuiet ? found.map(({ id }) => `${id}\n`).join('') : deletedTable(found);
   return { document: { volumes: found }, items: found, text };
@@ -47,7 +47,7 @@ async function listDeleted(
 
 /** Runs `volume inspect`. */
 export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
-  const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await context.admin.get('/v1/volumes');
   const names = volumes.map(({ name }) => name);
   const found = call.names.map(
     (name) => volumes.find((volume) => volume.name === name) ?? notFound('volume', name, names),
@@ -56,7 +56,8 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
 };
 
 /** Runs `volume forget`. */
-export const forgetVolumes: Run = (call, context) => removeEach(call, context, '/v1/volumes', 'forgotten');
+export const forgetVolumes: Run = ({ names }, { admin }) =>
+  forEachName(names, 'forgotten', (name) => admin.remove('/v1/volumes/:name', { name }));
 
 /** What filters look at. */
 type Filtered = Pick<Volume, 'name' | 'status'>;

@@ -7,18 +7,24 @@ import type { State } from '../cluster/state/state.js';
 import { publishedContainer, routesOf } from './traefik/container-routes.js';
 import { NEWEST } from './traefik/versions.js';
 
-interface ListedService {
+/** A port that the registrator has registered. */
+export interface ListedService {
   readonly name: string;
   readonly id: string;
+  /** `address:port`; empty if a policy of the user has written another format. */
   readonly endpoint: string;
   readonly tags: readonly string[];
 }
 
-interface ListedRoute {
+/** A router for Traefik. */
+export interface ListedRoute {
   readonly name: string;
+  /** Empty for UDP. */
   readonly rule: string;
   readonly container: string;
+  /** Name of the container's host. */
   readonly host: string;
+  /** False while the container is paused, unhealthy or stopping, and if it has not published the port. */
   readonly isServing: boolean;
 }
 

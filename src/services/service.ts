@@ -1,5 +1,5 @@
 /** What a service gives to the rest of the program. README.md in this folder shows how to add one. */
-import type { Express } from 'express';
+import type { AdminRoute } from '../admin/route.js';
 import type { Setting } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
@@ -45,8 +45,7 @@ export type ApiOf = <Api>(plugin: ServicePlugin<Api>) => Api;
 export interface RunningService<Api = unknown> {
   readonly api: Api;
   readonly kinds?: readonly OperationKind[];
-  /** Adds its routes to the admin socket. */
-  routes?(app: Express): void;
+  readonly routes?: readonly AdminRoute[];
   readonly schedules?: readonly Schedule[];
   readonly tasks?: readonly ServiceTask[];
   /** Returns what is wrong on this host, by the name under which `docker openebs status` shows it. */

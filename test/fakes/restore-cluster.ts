@@ -8,7 +8,7 @@ import {
 import { Restores } from '../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../src/services/backups/watch/notifications.js';
 import { Reports } from '../../src/services/backups/watch/reports.js';
-import type { AdminClient, Engine } from '../../src/cli/clients.js';
+import { adminClientOf, type Engine } from '../../src/cli/clients.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
 import type { CommandContext, Output } from '../../src/cli/command.js';
 import type { Ctx } from '../../src/context.js';
@@ -89,11 +89,11 @@ export class RestoreCluster extends UndoCluster {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
     const parsed = parseCommandLine(['backup', 'restore', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
-    // The casts: each path has its own type of message.
-    const admin = stub<AdminClient>({
-      get: async () => ({ operations: await this.operations() }) as never,
-      post: (path, body) => this.on('one', () => this.#answer(path, body)) as never,
-    });
+    const admin = adminClientOf(async ({ path, input }) =>
+      path === '/v1/operations'
+        ? { operations: await this.operations() }
+        : this.on('one', () => this.#answer(path, input)),
+    );
     const engine = stub<Engine>({
       ask: () => Promise.resolve({ Volumes: [...this.registered.keys()].map((Name) => ({ Name })) }),
     });

@@ -5,7 +5,10 @@ import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { ClusterMessage, NodeMessage } from '../../src/admin/messages.js';
-import type { AdminDeps } from '../../src/admin/router.js';
+import type { AdminApi } from '../../src/admin/router.js';
+import { clusterRoutes } from '../../src/admin/routes/cluster.js';
+import { nodeRoutes } from '../../src/admin/routes/nodes.js';
+import { type ReportRouteDeps, reportRoutes } from '../../src/admin/routes/reports.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import type { EventsQuery } from '../../src/admin/events-query.js';
 import { AppError } from '../../src/errors.js';
@@ -82,15 +85,14 @@ const node: NodeMessage = {
   error: '',
 };
 
-function serve(more: Partial<AdminDeps> = {}): void {
+function serve({ routes = [], refusal = null }: Partial<AdminApi> = {}): void {
   stopping = new AbortController();
   const log = createLog('error', { write: (line: string) => void logged.push(line) });
-  const deps: AdminDeps = {
+  const deps: ReportRouteDeps = {
     health: () => ({ ...health, etcd: { password: 'hidden' } }),
     cluster: () => Promise.resolve({ ...cluster, etcd: { ...cluster.etcd, password: 'hidden' } }),
     nodes: () => Promise.resolve({ nodes: [node], problem: null }),
-    forget: () => Promise.resolve(),
-    update: () => Promise.resolve(),
+    neighbours: () => Promise.resolve([]),
     volumes: () =>
       Promise.resolve({
         volumes: [{ name: 'db', mountpoint: '', createdAt: '2026-01-02T03:04:05Z', status: {} }],
@@ -108,10 +110,8 @@ function serve(more: Partial<AdminDeps> = {}): void {
     registry: () => ({ ...registry, token: 't', aclSecret: 'hidden' }),
     metrics: () =>
       Promise.resolve({ contentType: 'text/plain; version=0.0.4; charset=utf-8', text: '# HELP a b\na 1\n' }),
-    log,
-    ...more,
   };
-  server = createAdminServer(deps, 20);
+  server = createAdminServer({ routes: [...reportRoutes(deps), ...routes], refusal, log }, 20);
   server.serve({ log, signal: stopping.signal, requestId: 'test' }, socketPath);
 }
 
@@ -303,12 +303,11 @@ describe('the admin API', () => {
 it('if the plugin does not run its own etcd, the admin API can remove hosts, and no error contains a join token', async () => {
   await close();
   const removed: string[] = [];
-  serve({
-    nodeRequests: {
-      removeNode: (gone) => Promise.resolve(void removed.push(gone)),
-      setNode: () => Promise.reject(new AppError('not_found', 'there is no such node')),
-    },
+  const nodes = nodeRoutes({
+    removeNode: (gone) => Promise.resolve(void removed.push(gone)),
+    setNode: () => Promise.reject(new AppError('not_found', 'there is no such node')),
   });
+  serve({ routes: [...nodes, ...clusterRoutes(null)] });
   await waitUntilReady();
   expect((await get('/v1/nodes/old', 'DELETE')).status).toBe(200);
   expect(removed).toEqual(['old']);

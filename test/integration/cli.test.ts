@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EventsQuery } from '../../src/admin/events-query.js';
 import type { ClusterMessage, HealthMessage, NodeMessage } from '../../src/admin/messages.js';
-import type { AdminDeps } from '../../src/admin/router.js';
+import { type ReportRouteDeps, reportRoutes } from '../../src/admin/routes/reports.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { runProgram } from '../../src/cli/run.js';
 import { AppError } from '../../src/errors.js';
@@ -85,15 +85,14 @@ const event = {
   timeNano: '1767323045123456789',
 };
 
-function serve(more: Partial<AdminDeps> = {}): void {
+function serve(more: Partial<ReportRouteDeps> = {}): void {
   const log = createLog('silent');
-  const deps: AdminDeps = {
+  const deps: ReportRouteDeps = {
     health: () => health,
     cluster: () => Promise.resolve(cluster),
     nodes: () =>
       Promise.resolve({ nodes: [node('ID-A', 'a', 'alive'), node('ID-B', 'b', 'alive')], problem: null }),
-    forget: () => Promise.resolve(),
-    update: () => Promise.resolve(),
+    neighbours: () => Promise.resolve([]),
     volumes: () =>
       Promise.resolve({
         volumes: [
@@ -108,10 +107,9 @@ function serve(more: Partial<AdminDeps> = {}): void {
     },
     registry: () => null,
     metrics: () => Promise.resolve({ contentType: 'text/plain', text: '' }),
-    log,
     ...more,
   };
-  server = createAdminServer(deps, 20);
+  server = createAdminServer({ routes: reportRoutes(deps), refusal: null, log }, 20);
   server.serve({ log, signal: stopping.signal, requestId: 'test' }, socketPath);
 }
 
@@ -144,7 +142,7 @@ async function json(...args: string[]): Promise<unknown> {
   return JSON.parse((await run(...args, '--format', 'json')).out) as unknown;
 }
 
-async function restartWith(more: Partial<AdminDeps>): Promise<void> {
+async function restartWith(more: Partial<ReportRouteDeps>): Promise<void> {
   await close();
   stopping = new AbortController();
   serve(more);

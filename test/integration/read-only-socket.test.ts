@@ -3,44 +3,75 @@ import { chmod, chown, mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promi
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { readOnlyRoutes } from '../../src/admin/read-only.js';
-import { type AdminDeps, createRouter } from '../../src/admin/router.js';
+import type { AdminApi } from '../../src/admin/router.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { createAdminClient } from '../../src/cli/admin-client.js';
 import { createEngine } from '../../src/cli/engine-client.js';
 import { askSocket, type SocketRequest } from '../../src/cli/socket-request.js';
+import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import { findAllRoutes } from '../support/admin-routes.js';
 
-/** The GET routes that are not in `readOnlyRoutes`. A new route goes there only if it changes nothing and reveals no secret. */
-const rootOnly = {
-  '/v1/records': 'all records; only the names of fields hide their secrets',
-  '/v1/cluster/state-backups/cluster': 'opens a file that the caller names',
-  '/v1/backup-runs/:id': 'a part of "backup create"',
-  '/v1/snapshots/cost': 'a part of "snapshot create"',
-  '/v1/projects/:name': 'a part of "project snapshot"',
-  '/v1/projects/:name/cost': 'a part of "project snapshot"',
-  '/v1/inventory': 'for the dashboard',
-  '/v1/services': 'for the dashboard',
-  '/v1/io': 'for the dashboard',
-  '/v1/registry': 'no command needs it',
-  '/metrics': 'no command needs it',
+const READ_ONLY = 'read-only';
+
+/**
+ * For each GET route: the read-only socket serves it, or why not. It may serve a route only if that changes
+ * nothing and reveals no secret.
+ */
+const decisions: Record<string, Record<string, string>> = {
+  core: {
+    '/v1/cluster': READ_ONLY,
+    '/v1/cluster/ca': READ_ONLY,
+    '/v1/cluster/neighbours': READ_ONLY,
+    '/v1/cluster/state-backups': READ_ONLY,
+    '/v1/cluster/tokens': READ_ONLY,
+    '/v1/events': READ_ONLY,
+    '/v1/health': READ_ONLY,
+    '/v1/nodes': READ_ONLY,
+    '/v1/operations': READ_ONLY,
+    '/v1/placement': READ_ONLY,
+    '/v1/pools': READ_ONLY,
+    '/v1/pools/ceph': READ_ONLY,
+    '/v1/pools/default': READ_ONLY,
+    '/v1/pools/problems': READ_ONLY,
+    '/v1/trash': READ_ONLY,
+    '/v1/trash/early-deletions': READ_ONLY,
+    '/v1/volumes': READ_ONLY,
+    '/v1/records': 'all records; only the names of fields hide their secrets',
+    '/v1/cluster/state-backups/cluster': 'opens a file that the caller names',
+    '/v1/inventory': 'for the dashboard',
+    '/v1/services': 'for the dashboard',
+    '/v1/io': 'for the dashboard',
+    '/v1/registry': 'no command needs it',
+    '/metrics': 'no command needs it',
+  },
+  snapshots: {
+    '/v1/snapshots': READ_ONLY,
+    '/v1/snapshots/cost': 'a part of "snapshot create"',
+  },
+  projects: {
+    '/v1/projects': READ_ONLY,
+    '/v1/project-problems': READ_ONLY,
+    '/v1/projects/:name': 'a part of "project snapshot"',
+    '/v1/projects/:name/cost': 'a part of "project snapshot"',
+  },
+  backups: {
+    '/v1/backup-default': READ_ONLY,
+    '/v1/notifications': READ_ONLY,
+    '/v1/repositories': READ_ONLY,
+    '/v1/repositories/backups': READ_ONLY,
+    '/v1/backup-runs/:id': 'a part of "backup create"',
+  },
+  failover: { '/v1/failovers': READ_ONLY },
 };
 
 const log = createLog('error', { write: () => undefined });
-const given: Partial<AdminDeps> = {
-  log,
-  refusal: undefined,
-  health: () => ({ version: '1', node: 'n1', cluster: 'c1', healthy: true, problems: {} }),
-};
-/** Has every optional part, so the router gets all routes, also those of a part that is added later. */
-const deps = new Proxy(given, {
-  get: (_, name): unknown => (name in given ? Reflect.get(given, name) : {}),
-}) as AdminDeps;
-
-const routes = createRouter(deps).router.stack.flatMap(({ route }) =>
-  [...new Set(route?.stack.map(({ method }) => method.toUpperCase()))].map(
-    (method) => ({ method, path: route?.path }) as SocketRequest,
-  ),
+const found = await findAllRoutes();
+const decided = [...new Set(found.map(({ owner }) => owner))].flatMap((owner) =>
+  Object.entries(decisions[owner] ?? {}),
+);
+const routes = found.map(({ route }) =>
+  route.path === '/v1/health' ? { ...route, handle: () => ({ node: 'n1' }) } : route,
 );
 
 let folder: string;
@@ -64,6 +95,17 @@ async function createEngineSocket(gid: number, mode: number): Promise<void> {
   await chmod(engineSocket, mode);
 }
 
+async function serve(api: AdminApi): Promise<void> {
+  stopping = new AbortController();
+  server = createAdminServer(api, 20);
+  server.serve({ log, signal: stopping.signal, requestId: 'test' }, path.join(folder, 'own', 'admin.sock'), {
+    socketPath,
+    engineSocket,
+    authorizationPlugins: () => authorizationPlugins(),
+  });
+  await untilAccess('991 660');
+}
+
 beforeEach(async () => {
   folder = await mkdtemp(path.join(tmpdir(), 'read-only-'));
   socketPath = path.join(folder, 'read-only.sock');
@@ -72,14 +114,7 @@ beforeEach(async () => {
   await chmod(path.dirname(engineSocket), 0o755);
   await createEngineSocket(991, 0o660);
   authorizationPlugins = () => Promise.resolve([]);
-  stopping = new AbortController();
-  server = createAdminServer(deps, 20);
-  server.serve({ log, signal: stopping.signal, requestId: 'test' }, path.join(folder, 'own', 'admin.sock'), {
-    socketPath,
-    engineSocket,
-    authorizationPlugins: () => authorizationPlugins(),
-  });
-  await untilAccess('991 660');
+  await serve({ routes, refusal: null, log });
 });
 
 afterEach(async () => {
@@ -88,13 +123,18 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
+it('declares each route once', () => {
+  const calls = routes.map((route) => `${route.method} ${route.path}`);
+  expect(calls).toEqual([...new Set(calls)]);
+});
+
 it('has a decision for each GET route', () => {
   const all = routes.filter(({ method }) => method === 'GET').map((route) => route.path);
-  expect(all.toSorted()).toEqual([...readOnlyRoutes, ...Object.keys(rootOnly)].toSorted());
+  expect(all.toSorted()).toEqual(decided.map(([one]) => one).toSorted());
 });
 
 it('refuses all other routes and methods, and other spellings of a path', async () => {
-  expect(routes.length).toBeGreaterThan(70);
+  expect(routes.length).toBeGreaterThan(45);
   const passed: string[] = [];
   const spellings = [
     '/v1/health/../records',
@@ -103,9 +143,23 @@ it('refuses all other routes and methods, and other spellings of a path', async 
     '/v1/records?/v1/health',
     '/v1/projects/x',
   ];
-  for (const request of [...routes, ...spellings.map((one) => ({ method: 'GET', path: one }) as const)])
+  const declared = routes.map((route) => ({ method: route.method, path: route.path }));
+  for (const request of [...declared, ...spellings.map((one) => ({ method: 'GET', path: one }) as const)])
     if ((await ask(request)).status !== 403) passed.push(`${request.method} ${request.path}`);
-  expect(passed.toSorted()).toEqual([...readOnlyRoutes].map((one) => `GET ${one}`).toSorted());
+  const allowed = decided.filter(([, decision]) => decision === READ_ONLY);
+  expect(passed.toSorted()).toEqual(allowed.map(([one]) => `GET ${one}`).toSorted());
+});
+
+it('gives the reason if the plugin only lists volumes, and still serves no route of root', async () => {
+  stopping.abort();
+  await server.close();
+  const reports = routes.filter((route) => ['/v1/health', '/v1/records'].includes(route.path));
+  await serve({ routes: reports, refusal: new AppError('conflict', 'NODE_ID was changed'), log });
+  expect(await ask({ method: 'GET', path: '/v1/health' })).toMatchObject({ status: 200 });
+  const refused = { status: 409, text: expect.stringContaining('NODE_ID was changed') as unknown };
+  expect(await ask({ method: 'GET', path: '/v1/pools' })).toEqual(refused);
+  expect(await ask({ method: 'GET', path: '/v1/records' })).toEqual(refused);
+  expect(await ask({ method: 'POST', path: '/v1/pools' })).toMatchObject({ status: 403 });
 });
 
 it("follows the group and the mode of Docker's socket", async () => {

@@ -5,7 +5,8 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { redactText } from '../../src/admin/redact.js';
-import { type AdminDeps, createRouter } from '../../src/admin/router.js';
+import { createRouter } from '../../src/admin/router.js';
+import { repositoryRoutes } from '../../src/services/backups/admin-routes.js';
 import type { BackupIdentity } from '../../src/services/backups/format.js';
 import { createCatalog } from '../../src/services/backups/repositories/catalog.js';
 import {
@@ -28,8 +29,6 @@ import type { State } from '../../src/cluster/state/state.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../fakes/restic.js';
 import { stub } from '../support/stub.js';
-import type { Express } from 'express';
-import { addRepositoryRoutes } from '../../src/admin/routes/repositories.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -89,10 +88,8 @@ beforeEach(async () => {
     allowed,
     events,
   });
-  const addServiceRoutes = (app: Express) => {
-    addRepositoryRoutes(app, { ctx, service, repositories, catalog: restic });
-  };
-  const server = createUnixServer(createRouter(stub<AdminDeps>({ log: ctx.log, addServiceRoutes })));
+  const routes = repositoryRoutes({ ctx, service, repositories, catalog: restic });
+  const server = createUnixServer(createRouter({ routes, refusal: null, log: ctx.log }));
   await server.listen(path.join(folder, 'admin.sock'));
   close = () => server.close(0);
   writeFileSync(path.join(folder, 'key'), '-----BEGIN OPENSSH PRIVATE KEY-----\nhidden\n');

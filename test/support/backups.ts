@@ -1,6 +1,7 @@
 /** Makes backups on lab hosts, and reads them without the plugin. */
 import { expect } from 'vitest';
-import type { BackupResultMessage, OperationMessage, OperationsMessage } from '../../src/admin/messages.js';
+import type { OperationMessage, OperationsMessage } from '../../src/admin/messages.js';
+import type { BackupResult } from '../../src/services/backups/making/backup-service.js';
 import { addRepository, makeDirectoryPlace, plainRestic } from './backup-servers.js';
 import { openebs } from './cli.js';
 import { failure, LONG_WAIT_MS, waitFor } from './exec.js';
@@ -23,10 +24,10 @@ export async function addLocalRepository(host: LabHost, directory?: string): Pro
 }
 
 /** Runs `docker openebs backup create WORDS`, which must succeed. */
-export async function backUp(host: LabHost, words: string): Promise<BackupResultMessage> {
+export async function backUp(host: LabHost, words: string): Promise<BackupResult> {
   const result = await openebs(host, `backup create ${words} --yes --format json`);
   if (result.code !== 0) throw new Error(failure(`docker openebs backup create ${words}`, result));
-  return JSON.parse(result.stdout) as BackupResultMessage;
+  return JSON.parse(result.stdout) as BackupResult;
 }
 
 /** Waits for the end of the operation that has begun last, also while the plugin restarts. */

@@ -1,11 +1,8 @@
 /** Starts several hosts with the plugin and its own etcd, and forms a cluster of them through the admin socket. */
 import { join } from 'node:path';
-import type {
-  ChangingMessage,
-  ClusterMessage,
-  FormationMessage,
-  NewTokenMessage,
-} from '../../src/admin/messages.js';
+import type { ClusterMessage, FormationMessage } from '../../src/admin/messages.js';
+import type { ClusterChange } from '../../src/cluster/requests/deps.js';
+import type { NewToken } from '../../src/cluster/requests/tokens.js';
 import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { askAdmin, exchange, startProductHost, untilUsable } from './product.js';
@@ -88,18 +85,18 @@ export async function waitForFormation(
 
 export async function initCluster(host: LabHost, voters?: 1 | 3 | 5): Promise<string> {
   await untilUsable(host);
-  await admin<ChangingMessage>(host, 'POST', '/v1/cluster/init', { advertise: host.address, voters });
+  await admin<ClusterChange>(host, 'POST', '/v1/cluster/init', { advertise: host.address, voters });
   await waitForFormation(
     host,
     'other hosts can join it',
     ({ advertise, role }, { etcd }) => advertise === host.address && role === 'voter' && etcd.usable,
   );
-  return (await admin<NewTokenMessage>(host, 'POST', '/v1/cluster/tokens', { hosts: 20 })).token;
+  return (await admin<NewToken>(host, 'POST', '/v1/cluster/tokens', { hosts: 20 })).token;
 }
 
 export async function joinCluster(host: LabHost, token: string): Promise<void> {
   await untilUsable(host);
-  const { cluster } = await admin<ChangingMessage>(host, 'POST', '/v1/cluster/join', { token });
+  const { cluster } = await admin<ClusterChange>(host, 'POST', '/v1/cluster/join', { token });
   await waitForFormation(
     host,
     'the host has joined the cluster',

@@ -1,5 +1,5 @@
 /** Temporary faults of a host with an etcd member. */
-import type { MemberMessage } from '../../src/admin/messages.js';
+import type { MemberReport } from '../../src/cluster/members/formation-view.js';
 import { sleep, waitFor } from './exec.js';
 import { formationOf, waitForVoters } from './forming.js';
 import type { LabHost } from './lab.js';
@@ -111,7 +111,7 @@ export async function etcdPid(host: LabHost): Promise<number> {
 }
 
 /** True if one of the members runs on this host. */
-export function runsOneOf({ address }: LabHost, members: readonly MemberMessage[]): boolean {
+export function runsOneOf({ address }: LabHost, members: readonly MemberReport[]): boolean {
   return members.some(({ peerUrl }) => peerUrl.includes(`//${address}:`));
 }
 

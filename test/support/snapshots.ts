@@ -1,13 +1,9 @@
 /** Takes snapshots on lab hosts, and looks into them without the plugin. */
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import type {
-  BegunMessage,
-  EventsMessage,
-  OperationsMessage,
-  SnapshotMessage,
-  SnapshotsMessage,
-} from '../../src/admin/messages.js';
+import type { AnswerOf } from '../../src/admin/contract.js';
+import type { EventsMessage, OperationsMessage } from '../../src/admin/messages.js';
+import type { SnapshotMessage } from '../../src/services/snapshots/admin-routes.js';
 import { openebs } from './cli.js';
 import { failure, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
@@ -34,7 +30,7 @@ export async function takeSnapshot(host: LabHost, volume: string, name: string):
   const socket = join(host.run, 'openebs/admin.sock');
   const [status, text] = await exchange(socket, 'POST', '/v1/snapshots', JSON.stringify({ volume, name }));
   expect(status, text).toBe(200);
-  const { id } = JSON.parse(text) as BegunMessage;
+  const { id } = JSON.parse(text) as AnswerOf<'POST', '/v1/resizes'>;
   const ended = async () => {
     const { operations } = JSON.parse(await askAdmin(host, '/v1/operations')) as OperationsMessage;
     return operations.find((one) => one.id === id && one.state !== 'running');
@@ -52,7 +48,9 @@ export async function heldMsOf(host: LabHost, reference: string): Promise<number
 }
 
 export async function snapshotsOf(host: LabHost, volume: string): Promise<readonly SnapshotMessage[]> {
-  return (JSON.parse(await askAdmin(host, `/v1/snapshots?volume=${volume}`)) as SnapshotsMessage).snapshots;
+  return (
+    JSON.parse(await askAdmin(host, `/v1/snapshots?volume=${volume}`)) as AnswerOf<'GET', '/v1/snapshots'>
+  ).snapshots;
 }
 
 /** Returns the path of the file of `VOLUME@NAME` on the host that stores it. */

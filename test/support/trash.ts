@@ -1,13 +1,13 @@
 /** Reads and empties the trash of a lab host. */
 import { join } from 'node:path';
-import type { TrashMessage } from '../../src/admin/messages/trash.js';
+import type { AnswerOf } from '../../src/admin/contract.js';
 import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { askAdmin, exchange } from './product.js';
 
 /** Lists the volumes that can be restored, the most recently deleted first. */
-export async function deletedVolumes(host: LabHost): Promise<TrashMessage['volumes']> {
-  return (JSON.parse(await askAdmin(host, '/v1/trash')) as TrashMessage).volumes;
+export async function deletedVolumes(host: LabHost): Promise<AnswerOf<'GET', '/v1/trash'>['volumes']> {
+  return (JSON.parse(await askAdmin(host, '/v1/trash')) as AnswerOf<'GET', '/v1/trash'>).volumes;
 }
 
 /** Lists the names of these volumes. */

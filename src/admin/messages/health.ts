@@ -47,6 +47,3 @@ export interface ObservedMessage {
   readonly journal: { readonly lost: number; readonly failures: number; readonly queued: number };
   readonly registrator: RegistryMessage | null;
 }
-
-/** A container that has a problem with a volume. */
-export type ContainerProblemMessage = ContainerProblem;

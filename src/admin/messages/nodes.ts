@@ -1,12 +1,6 @@
 /** Messages about the nodes of the cluster. */
 import type { ContainerProblem, NodeRecord } from '../../cluster/state/records.js';
 
-/** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
-export type { NodeChange as NodeSettingsRequest } from '../../cluster/requests/nodes.js';
-
-/** POST /v1/drains. Answer: BegunMessage. */
-export type { DrainRequest } from '../../services/moves/drain.js';
-
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {
   readonly nodes: readonly NodeMessage[];
@@ -45,10 +39,4 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly drained: boolean;
   /** Problem of the node's record; empty if there is none. */
   readonly error: string;
-}
-
-/** The settings of a node after a change. */
-export interface NodeSettingsMessage {
-  readonly labels: Readonly<Record<string, string>>;
-  readonly drained: boolean;
 }

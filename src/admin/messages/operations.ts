@@ -25,8 +25,3 @@ export interface OperationMessage extends Readonly<Pick<OperationRecord, Shown>>
 export interface OperationsMessage {
   readonly operations: readonly OperationMessage[];
 }
-
-/** The answer to a request that begins an operation. GET /v1/operations shows how far it is. */
-export interface BegunMessage {
-  readonly id: string;
-}

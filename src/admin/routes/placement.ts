@@ -1,22 +1,29 @@
 /** The routes that explain and change where volumes are stored. */
-import type { Express } from 'express';
 import { z } from 'zod';
 import type { Scheduling } from '../../volumes/scheduling.js';
-import { get, post } from '../endpoints.js';
-import type { PlacementMessage, ScheduleMessage } from '../messages.js';
+import { get, post } from '../route.js';
 
-/** Adds `/v1/schedule` and `/v1/placement`. */
-export function addPlacementRoutes(app: Express, placement: Scheduling): void {
-  const schedule = z.strictObject({
-    name: z.string().max(255).default(''),
-    options: z.record(z.string(), z.string()).default({}),
-  });
-  post(app, '/v1/schedule', schedule, async (volume) => {
-    return { hosts: await placement.explain(volume) } satisfies ScheduleMessage;
-  });
-  get(app, '/v1/placement', (): PlacementMessage => ({ options: placement.default() }));
-  post(app, '/v1/placement', z.strictObject({ options: z.string().max(2000) }), async ({ options }) => {
-    await placement.setDefault(options);
-    return { options } satisfies PlacementMessage;
-  });
+export function placementRoutes(placement: Scheduling) {
+  return [
+    // Ranks the hosts for a volume, without creating it.
+    post('/v1/schedule', {
+      input: z.strictObject({
+        name: z.string().max(255).default(''),
+        /** As in `docker volume create -o`. */
+        options: z.record(z.string(), z.string()).default({}),
+      }),
+      handle: async (volume) => ({ hosts: await placement.explain(volume) }),
+    }),
+    get('/v1/placement', { isReadOnly: true, handle: () => ({ options: placement.default() }) }),
+    post('/v1/placement', {
+      input: z.strictObject({
+        /** As in the setting PLACEMENT; empty: no default. */
+        options: z.string().max(2000),
+      }),
+      async handle({ options }) {
+        await placement.setDefault(options);
+        return { options };
+      },
+    }),
+  ];
 }

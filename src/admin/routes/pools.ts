@@ -1,22 +1,12 @@
 /** The routes that list, create, extend and remove pools. */
-import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
+import type { OwnEvents } from '../../docker/own-events.js';
 import { cephPoolRequestShape, type CephPools } from '../../volumes/pools/ceph-pools.js';
 import { type ImageImport, imageImportShape } from '../../volumes/pools/image-import.js';
 import type { PoolRequest, PoolService } from '../../volumes/pools/pool-service.js';
-import { get, post } from '../endpoints.js';
-import type {
-  RemarksMessage,
-  CephPoolsMessage,
-  DefaultPoolMessage,
-  PoolProblemsMessage,
-  PoolRemovalMessage,
-  PoolsMessage,
-} from '../messages.js';
-import type { OwnEvents } from '../../docker/own-events.js';
+import { get, post } from '../route.js';
 
-/** What the routes of pools work with. */
 export interface PoolRouteDeps {
   /** Lives as long as the process, so a change goes on after its caller has disconnected. */
   readonly ctx: Ctx;
@@ -28,10 +18,10 @@ export interface PoolRouteDeps {
   readonly publish: () => Promise<void>;
 }
 
-/** Adds `/v1/pools` and the routes below it. */
-export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
-  const { ctx, events, pools, publish } = deps;
-  addCephRoutes(app, deps);
+const name = z.string().min(1).max(255);
+const text = z.string().max(4096).optional();
+
+export function poolRoutes({ ctx, cephPools, events, importImage, pools, publish }: PoolRouteDeps) {
   const report = (action: 'create' | 'resize' | 'destroy', { name: pool, size, device }: PoolRequest) => {
     const attributes = device === undefined ? {} : { device };
     events.note({
@@ -42,53 +32,60 @@ export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
     });
     return publish();
   };
-  get(app, '/v1/pools', async (): Promise<PoolsMessage> => ({ pools: await pools.list(ctx) }));
-  get(app, '/v1/pools/problems', async (): Promise<PoolProblemsMessage> => ({
-    problems: await pools.problems(),
-  }));
-  const name = z.string().min(1).max(255);
-  const text = z.string().max(4096).optional();
-  post(
-    app,
-    '/v1/pools',
-    z.strictObject({ name, size: text, device: text, directory: text }),
-    async (body) => {
-      await pools.create(ctx, body);
-      await report('create', body);
-      return {};
-    },
-  );
-  post(app, '/v1/pools/resize', z.strictObject({ name, size: text }), async (body) => {
-    await pools.resize(ctx, body.name, body.size);
-    await report('resize', body);
-    return {};
-  });
-  const removal = z.strictObject({ name, force: z.boolean().optional() });
-  post(app, '/v1/pools/remove', removal, async (body): Promise<PoolRemovalMessage> => {
-    const remark = await pools.remove(ctx, body.name, body.force);
-    await report('destroy', body);
-    return { remark };
-  });
-}
-
-function addCephRoutes(app: Express, { cephPools, ctx, events, importImage }: PoolRouteDeps): void {
-  get(app, '/v1/pools/ceph', async (): Promise<CephPoolsMessage> => ({ pools: await cephPools.list(ctx) }));
-  post(app, '/v1/pools/ceph', cephPoolRequestShape, async (body): Promise<RemarksMessage> => {
-    const remarks = await cephPools.create(ctx, body);
-    events.note({
-      type: 'pool',
-      action: 'create',
-      actorId: body.name,
-      attributes: { rbdPool: body.rbdPool },
-    });
-    return { remarks };
-  });
-  get(app, '/v1/pools/default', (): DefaultPoolMessage => ({ name: cephPools.defaultPool() }));
-  post(app, '/v1/pools/default', z.strictObject({ name: z.string().max(255) }), async (body) => {
-    await cephPools.setDefault(ctx, body.name);
-    return body satisfies DefaultPoolMessage;
-  });
-  post(app, '/v1/imports/images', imageImportShape, async (body): Promise<RemarksMessage> => ({
-    remarks: await importImage(ctx, body),
-  }));
+  return [
+    get('/v1/pools', { isReadOnly: true, handle: async () => ({ pools: await pools.list(ctx) }) }),
+    get('/v1/pools/problems', {
+      isReadOnly: true,
+      handle: async () => ({ problems: await pools.problems() }),
+    }),
+    post('/v1/pools', {
+      input: z.strictObject({ name, size: text, device: text, directory: text }),
+      async handle(pool) {
+        await pools.create(ctx, pool);
+        await report('create', pool);
+      },
+    }),
+    post('/v1/pools/resize', {
+      input: z.strictObject({ name, size: text }),
+      async handle(pool) {
+        await pools.resize(ctx, pool.name, pool.size);
+        await report('resize', pool);
+      },
+    }),
+    post('/v1/pools/remove', {
+      input: z.strictObject({ name, force: z.boolean().optional() }),
+      async handle(pool) {
+        const remark = await pools.remove(ctx, pool.name, pool.force);
+        await report('destroy', pool);
+        return { remark };
+      },
+    }),
+    // Each host asks Ceph, so the answer can take 20 s.
+    get('/v1/pools/ceph', { isReadOnly: true, handle: async () => ({ pools: await cephPools.list(ctx) }) }),
+    post('/v1/pools/ceph', {
+      input: cephPoolRequestShape,
+      async handle(pool) {
+        const remarks = await cephPools.create(ctx, pool);
+        events.note({
+          type: 'pool',
+          action: 'create',
+          actorId: pool.name,
+          attributes: { rbdPool: pool.rbdPool },
+        });
+        return { remarks };
+      },
+    }),
+    get('/v1/pools/default', { isReadOnly: true, handle: () => ({ name: cephPools.defaultPool() }) }),
+    post('/v1/pools/default', {
+      input: z.strictObject({ name: z.string().max(255) }),
+      async handle(pool) {
+        await cephPools.setDefault(ctx, pool.name);
+        return pool;
+      },
+    }),
+    post('/v1/imports/images', {
+      input: imageImportShape,
+      handle: async (request) => ({ remarks: await importImage(ctx, request) }),
+    }),
+  ];
 }

@@ -1,25 +1,27 @@
-/** The routes that report on this host and the cluster. They change nothing. */
-import type { Express } from 'express';
+/** The routes that report on this host and the cluster. Even a plugin that only lists its volumes has them. */
+import { z } from 'zod';
+import type { NeighbourReport } from '../../cluster/neighbours.js';
 import type { Entry } from '../../cluster/state/state.js';
-import { get, parametersOf } from '../endpoints.js';
-import { type EventsQuery, eventsQueryOf } from '../events-query.js';
+import { eventsInput, type EventsQuery, eventsQueryOf } from '../events-query.js';
 import type {
   ClusterMessage,
   EventsMessage,
   HealthMessage,
-  NeighboursMessage,
   NodesMessage,
   RegistryMessage,
+  VolumesMessage,
 } from '../messages.js';
 import { redact, redactText } from '../redact.js';
+import { get, TextAnswer } from '../route.js';
 
 /** The sources of the reports. */
 export interface ReportRouteDeps {
   health(): HealthMessage;
   cluster(): Promise<ClusterMessage>;
   nodes(): Promise<NodesMessage>;
-  /** Checks the other hosts. Missing if NODE_ID was changed, and the plugin only lists volumes. */
-  readonly neighbours?: () => Promise<NeighboursMessage['neighbours']>;
+  volumes(): Promise<VolumesMessage>;
+  /** Checks the other hosts now, with a time limit of a few seconds. */
+  neighbours(): Promise<readonly NeighbourReport[]>;
   /** Reads the records of shared state whose key starts with the prefix. */
   records(prefix: string): Promise<readonly Pick<Entry, 'key' | 'value' | 'modRevision'>[]>;
   /**
@@ -31,39 +33,47 @@ export interface ReportRouteDeps {
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
 }
 
-/** Adds the routes that report health, the cluster, nodes, registrations, records, events and metrics. */
-export function addReportRoutes(app: Express, deps: ReportRouteDeps): void {
-  const report = (path: string, read: () => unknown) => {
-    get(app, path, async (request) => {
-      parametersOf(request.query, []);
-      return redact(await read());
-    });
-  };
-  report('/v1/health', () => deps.health());
-  report('/v1/cluster', () => deps.cluster());
-  report('/v1/cluster/neighbours', async (): Promise<NeighboursMessage> => ({
-    neighbours: (await deps.neighbours?.()) ?? [],
-  }));
-  report('/v1/registry', () => deps.registry());
-  app.get('/v1/nodes', async (_request, response) => {
-    const { nodes, problem } = await deps.nodes();
-    // Redacts only labels. Other fields have names of pools and volumes as keys: a pool called "secrets" must stay visible.
-    response.json({ nodes: nodes.map((node) => ({ ...node, labels: redact(node.labels) })), problem });
-  });
-  app.get('/v1/records', async (request, response) => {
-    const { prefix = '' } = parametersOf(request.query, ['prefix']);
-    const entries = (await deps.records(prefix)).map(({ key, value, modRevision }) => {
-      return { key, modRevision, value: redactText(value) };
-    });
-    response.json({ entries });
-  });
-  app.get('/v1/events', async (request, response) => {
-    const { events, truncated, damaged } = await deps.events(eventsQueryOf(request.query, Date.now()));
-    response.json({ events: redact(events), truncated, damaged });
-  });
-  app.get('/metrics', async (request, response) => {
-    parametersOf(request.query, []);
-    const { contentType, text } = await deps.metrics();
-    response.set('content-type', contentType).send(text);
-  });
+export function reportRoutes(deps: ReportRouteDeps) {
+  return [
+    get('/v1/health', { isReadOnly: true, handle: () => redact(deps.health()) }),
+    get('/v1/cluster', { isReadOnly: true, handle: async () => redact(await deps.cluster()) }),
+    get('/v1/cluster/neighbours', {
+      isReadOnly: true,
+      handle: async () => ({ neighbours: redact(await deps.neighbours()) }),
+    }),
+    get('/v1/nodes', {
+      isReadOnly: true,
+      async handle(): Promise<NodesMessage> {
+        const { nodes, problem } = await deps.nodes();
+        // Redacts only labels. Other fields have names of pools and volumes as keys: a pool called "secrets"
+        // must stay visible.
+        return { nodes: nodes.map((node) => ({ ...node, labels: redact(node.labels) })), problem };
+      },
+    }),
+    get('/v1/volumes', { isReadOnly: true, handle: async () => redact(await deps.volumes()) }),
+    get('/v1/events', {
+      isReadOnly: true,
+      input: eventsInput,
+      async handle(input): Promise<EventsMessage> {
+        const { events, truncated, damaged } = await deps.events(eventsQueryOf(input, Date.now()));
+        return { events: redact(events), truncated, damaged };
+      },
+    }),
+    get('/v1/registry', { handle: () => redact(deps.registry()) }),
+    get('/v1/records', {
+      input: z.strictObject({ prefix: z.string().default('') }),
+      async handle({ prefix }) {
+        const entries = (await deps.records(prefix)).map(({ key, value, modRevision }) => {
+          return { key, modRevision, value: redactText(value) };
+        });
+        return { entries };
+      },
+    }),
+    get('/metrics', {
+      async handle() {
+        const { contentType, text } = await deps.metrics();
+        return new TextAnswer(contentType, text);
+      },
+    }),
+  ];
 }

@@ -1,31 +1,34 @@
 /** The routes that remove volumes, and list and restore deleted ones. */
-import type { Express } from 'express';
 import { z } from 'zod';
-import { get, post } from '../endpoints.js';
-import type {
-  DeletedVolumeMessage,
-  EarlyDeletionsMessage,
-  RestoreMessage,
-  TrashMessage,
-} from '../messages.js';
+import type { EarlyDeletion } from '../../cluster/state/records.js';
+import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
+import type { RestoredVolume } from '../../volumes/trash/trash-service.js';
+import { get, post } from '../route.js';
 
-/** Carries out the requests: see volumes/trash/trash-service.ts. */
+/** Carries out the requests: see volumes/trash/trash-service.ts. In both lists, the most recent is first. */
 export interface TrashRequests {
-  list(): readonly DeletedVolumeMessage[];
-  earlyDeletions(): EarlyDeletionsMessage['deletions'];
-  restore(nameOrId: string, newName: string | undefined): Promise<RestoreMessage>;
+  list(): readonly DeletedVolumeView[];
+  earlyDeletions(): readonly EarlyDeletion[];
+  restore(nameOrId: string, newName: string | undefined): Promise<RestoredVolume>;
   remove(nameOrId: string, now: boolean): Promise<void>;
 }
 
-/** Adds `/v1/trash` and the routes below it. */
-export function addTrashRoutes(app: Express, trash: TrashRequests): void {
-  get(app, '/v1/trash', (): TrashMessage => ({ volumes: trash.list() }));
-  get(app, '/v1/trash/early-deletions', (): EarlyDeletionsMessage => ({ deletions: trash.earlyDeletions() }));
-  const name = z.string().min(1).max(255);
-  const restore = z.strictObject({ name, newName: z.string().optional() });
-  post(app, '/v1/trash/restore', restore, (body) => trash.restore(body.name, body.newName));
-  post(app, '/v1/trash/remove', z.strictObject({ name, now: z.boolean() }), async (body) => {
-    await trash.remove(body.name, body.now);
-    return {};
-  });
+const nameOrId = z.string().min(1).max(255);
+
+export function trashRoutes(trash: TrashRequests) {
+  return [
+    get('/v1/trash', { isReadOnly: true, handle: () => ({ volumes: trash.list() }) }),
+    get('/v1/trash/early-deletions', {
+      isReadOnly: true,
+      handle: () => ({ deletions: trash.earlyDeletions() }),
+    }),
+    post('/v1/trash/restore', {
+      input: z.strictObject({ name: nameOrId, newName: z.string().optional() }),
+      handle: ({ name, newName }) => trash.restore(name, newName),
+    }),
+    post('/v1/trash/remove', {
+      input: z.strictObject({ name: nameOrId, now: z.boolean() }),
+      handle: ({ name, now }) => trash.remove(name, now),
+    }),
+  ];
 }

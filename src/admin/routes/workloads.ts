@@ -1,18 +1,31 @@
 /** The routes that report what runs on the hosts. They change nothing. */
-import type { Express } from 'express';
-import { get, parametersOf } from '../endpoints.js';
-import type { InventoryMessage, IoMessage, ServicesMessage } from '../messages.js';
+import { z } from 'zod';
+import { listInventories } from '../../cluster/inventory/inventory.js';
+import type { State } from '../../cluster/state/state.js';
+import type { Ctx } from '../../context.js';
+import { listRoutes, listServices } from '../../registrator/listing.js';
+import type { IoSample } from '../../volumes/space/io-query.js';
+import { get } from '../route.js';
 
-/** The sources of these reports. */
 export interface WorkloadRouteDeps {
-  inventory(): Promise<InventoryMessage>;
-  services(): Promise<ServicesMessage>;
-  io(volume: string): Promise<IoMessage>;
+  readonly ctx: Ctx;
+  readonly state: State;
+  /** Null if no host has the volume mounted. */
+  readonly sampleIo: (volume: string) => Promise<IoSample | null>;
 }
 
-/** Adds `/v1/inventory`, `/v1/services` and `/v1/io`. */
-export function addWorkloadRoutes(app: Express, deps: WorkloadRouteDeps): void {
-  get(app, '/v1/inventory', () => deps.inventory());
-  get(app, '/v1/services', () => deps.services());
-  get(app, '/v1/io', ({ query }) => deps.io(parametersOf(query, ['volume']).volume ?? ''));
+export function workloadRoutes({ ctx, state, sampleIo }: WorkloadRouteDeps) {
+  return [
+    get('/v1/inventory', { handle: async () => ({ hosts: await listInventories(ctx, state) }) }),
+    get('/v1/services', {
+      handle: async () => ({
+        services: await listServices(ctx, state),
+        routes: await listRoutes(ctx, state),
+      }),
+    }),
+    get('/v1/io', {
+      input: z.strictObject({ volume: z.string() }),
+      handle: async ({ volume }) => ({ sample: await sampleIo(volume) }),
+    }),
+  ];
 }

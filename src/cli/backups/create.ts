@@ -1,11 +1,5 @@
 /** The commands that make a backup, and set the default schedule. */
-import type {
-  BackupCostMessage,
-  BackupDefaultMessage,
-  BackupResultMessage,
-  BegunMessage,
-  NewBackupRequest,
-} from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { splitPair } from '../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { forEachName } from '../inspect.js';
@@ -19,8 +13,6 @@ interface CreateOptions extends YesOption {
   readonly allowMissingFiles: boolean;
 }
 
-const PATH = '/v1/backup-runs';
-const DEFAULT_PATH = '/v1/backup-default';
 /** The plugin may have to ask all hosts for a project, and lets one of them write its cache to the disk. */
 const BEGIN_TIMEOUT_MS = 120_000;
 /** A first backup over a slow line takes days. */
@@ -35,22 +27,22 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   if (volume !== undefined && options.allowMissingFiles)
     throw new Failure(exitCodes.usage, '--allow-missing-files works only with --project');
   const type = volume === undefined ? 'project' : 'volume';
-  const request: NewBackupRequest = {
+  const request: InputOf<'POST', '/v1/backup-runs/cost'> = {
     type,
     name,
     repository: options.repo,
     allowsMissingFiles: options.allowMissingFiles,
   };
-  const { cost } = await admin.post<BackupCostMessage>(`${PATH}/cost`, request, BEGIN_TIMEOUT_MS);
+  const { cost } = await admin.post('/v1/backup-runs/cost', request, BEGIN_TIMEOUT_MS);
   const maxHoldMs = cost
     ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
     : UNASKED_HOLD_MS;
-  const { id } = await admin.post<BegunMessage>(PATH, { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
+  const { id } = await admin.post('/v1/backup-runs', { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
   context.printError(
     `The backup goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
   );
   await followOperation(context, id, UPLOAD_TIMEOUT_MS);
-  const result = await admin.get<BackupResultMessage>(`${PATH}/${id}`);
+  const result = await admin.get('/v1/backup-runs/:id', { id });
   const rows = result.backups.map((one) => [
     one.id.slice(0, 8),
     one.name,
@@ -68,17 +60,17 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
 /** Runs `backup release`. */
 export const releaseBackups: Run<{ readonly always: boolean }> = ({ names, options }, { admin }) =>
   forEachName(names, 'released', (volume) =>
-    admin.post(`${PATH}/release`, { volume, isForGood: options.always }),
+    admin.post('/v1/backup-runs/release', { volume, isForGood: options.always }),
   );
 
 /** Runs `backup default`. */
 export const backupDefault: Run = async ({ names }, { admin }) => {
   if (names.some((text) => !text.includes('=')))
     throw new Failure(exitCodes.usage, 'use OPTION=VALUE, such as backup=daily:7');
-  const request: BackupDefaultMessage = { options: Object.fromEntries(names.map(splitPair)) };
+  const request = { options: Object.fromEntries(names.map(splitPair)) };
   const { options } = await (names.length > 0
-    ? admin.post<BackupDefaultMessage>(DEFAULT_PATH, request)
-    : admin.get<BackupDefaultMessage>(DEFAULT_PATH));
+    ? admin.post('/v1/backup-default', request)
+    : admin.get('/v1/backup-default'));
   const texts = Object.entries(options).map((pair) => pair.join('='));
   return { document: { options }, text: `${texts.join(' ')}\n` };
 };

@@ -1,5 +1,5 @@
 /** The command `backup ls`. */
-import type { BackupMessage, RepositoryBackupsMessage } from '../../admin/messages.js';
+import type { BackupMessage } from '../../services/backups/admin-routes.js';
 import { exitCodes, type Run } from '../command.js';
 import { size, table } from '../output/table.js';
 
@@ -15,7 +15,7 @@ interface ListOptions {
 /** The command `backup ls`. */
 export const listBackups: Run<ListOptions> = async ({ names: [volume], options }, { admin }) => {
   const query = { repository: options.repo };
-  const answer = await admin.get<RepositoryBackupsMessage>('/v1/repositories/backups', query, LIST_MS);
+  const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
   const backups = answer.backups
     .filter(({ name, type }) => volume === undefined || (type === 'volume' && name === volume))
     .filter(({ project }) => options.project === undefined || project === options.project);

@@ -1,7 +1,7 @@
 /** The commands `backup notify ...`. */
-import type { NotificationsMessage } from '../../admin/messages.js';
+import type { NotificationKind } from '../../lib/notification-kinds.js';
 import type { Run } from '../command.js';
-import { removeEach } from '../inspect.js';
+import { forEachName } from '../inspect.js';
 import { table } from '../output/table.js';
 import { readLine } from './secret-files.js';
 
@@ -10,18 +10,18 @@ interface SetOptions {
   readonly failuresOnly: boolean;
 }
 
-const PATH = '/v1/notifications';
-
 /** Runs `backup notify set`. */
-export const setNotification: Run<SetOptions> = async ({ names: [kind = ''], options }, context) => {
+export const setNotification: Run<SetOptions> = async ({ names: [name], options }, context) => {
+  // The parser has checked that the argument is one of the kinds.
+  const kind = name as NotificationKind;
   const url = await readLine('--url-file', options.urlFile, context);
-  await context.admin.post(PATH, { kind, url, isForFailuresOnly: options.failuresOnly });
+  await context.admin.post('/v1/notifications', { kind, url, isForFailuresOnly: options.failuresOnly });
   return { document: { kind }, text: `${kind} has accepted a test, and is called from now on\n` };
 };
 
 /** Runs `backup notify ls`. */
 export const listNotifications: Run = async (_call, { admin }) => {
-  const { notifications } = await admin.get<NotificationsMessage>(PATH);
+  const { notifications } = await admin.get('/v1/notifications');
   const rows = notifications.map(({ kind, server, isForFailuresOnly, failure }) => {
     if (server === undefined) return [kind, '-', '-', 'the restore has not brought back its URL'];
     return [kind, server, isForFailuresOnly ? 'failures' : 'all runs', failure?.reason ?? ''];
@@ -31,4 +31,5 @@ export const listNotifications: Run = async (_call, { admin }) => {
 };
 
 /** Runs `backup notify rm`. */
-export const removeNotifications: Run = (call, context) => removeEach(call, context, PATH, 'removed');
+export const removeNotifications: Run = ({ names }, { admin }) =>
+  forEachName(names, 'removed', (kind) => admin.remove('/v1/notifications/:kind', { kind }));

@@ -1,9 +1,9 @@
 /** The command `backup repo repair`. */
-import type { RepairMessage } from '../../admin/messages.js';
+import type { RepairResult } from '../../services/backups/repositories/integrity.js';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { table } from '../output/table.js';
 
-type Damaged = RepairMessage['damaged'];
+type Damaged = RepairResult['damaged'];
 
 interface RepairOptions {
   readonly removeDamaged: boolean;
@@ -18,8 +18,8 @@ export const repairRepository: Run<RepairOptions> = async ({ names: [name = ''],
   if (options.force && !options.removeDamaged)
     throw new Failure(exitCodes.usage, '--force works only with --remove-damaged');
   const removable = options.force ? 'all' : 'replaced';
-  const request = { name, removal: options.removeDamaged ? removable : 'none' };
-  const result = await admin.post<RepairMessage>('/v1/repositories/repair', request, REPAIR_TIMEOUT_MS);
+  const removal = options.removeDamaged ? removable : 'none';
+  const result = await admin.post('/v1/repositories/repair', { name, removal }, REPAIR_TIMEOUT_MS);
   const { damaged, removed } = result;
   if (damaged.length > 0) {
     const rows = damaged.map((one) => [one.id.slice(0, 8), `${one.type} ${one.name}`, one.time]);

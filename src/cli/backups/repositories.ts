@@ -1,7 +1,8 @@
 /** The commands `backup repo ...`. */
-import type { AddedRepositoryMessage, RepositoriesMessage, RepositoryMessage } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { newSecret } from '../../lib/secrets.js';
 import { forShell } from '../../lib/text.js';
+import type { RepositoryView } from '../../services/backups/repositories/repository-service.js';
 import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from '../command.js';
 import { forEachName } from '../inspect.js';
 import { size, table } from '../output/table.js';
@@ -36,9 +37,9 @@ interface RemoveOptions {
 }
 
 /** The fields of a request that come from `AccessOptions`. */
-interface Access extends Readonly<Record<string, unknown>> {
+type Access = Omit<InputOf<'POST', '/v1/repositories'>, 'name' | 'url' | 'password' | 'creates'> & {
   readonly password: string | undefined;
-}
+};
 
 const WARNING =
   'Keep the password and the URL in a safe place outside this cluster. The password is shown only once.\n' +
@@ -51,7 +52,7 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   const password = access.password ?? newSecret();
   const add = async (creates: boolean) => {
     const body = { ...access, name, url, password, creates };
-    return (await context.admin.post<AddedRepositoryMessage>('/v1/repositories', body, CHANGE_MS)).repository;
+    return (await context.admin.post('/v1/repositories', body, CHANGE_MS)).repository;
   };
   let repository = await add(options.create && !isGenerated);
   if (repository === null && isGenerated) {
@@ -68,7 +69,7 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   return { document, text: `${name}\n`, notes: notesOn(repository) };
 };
 
-function notesOn({ hostKeys, kind, name, url }: RepositoryMessage): string[] {
+function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
   const allow = `docker openebs backup repo update ${name} --url ${forShell(url)}`;
   if (kind === 'directory')
     return [
@@ -97,7 +98,7 @@ export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''],
 
 /** The command `backup repo ls`. */
 export const listRepositories: Run<QuietOption> = async ({ options: { quiet } }, { admin }) => {
-  const { repositories } = await admin.get<RepositoriesMessage>('/v1/repositories');
+  const { repositories } = await admin.get('/v1/repositories');
   const limit = (bytes: number) => (bytes === 0 ? '-' : `${size(bytes)}/s`);
   const rows = repositories.map(({ downloadLimit, isDefault, name, uploadLimit, url }) => [
     name,

@@ -1,5 +1,4 @@
 /** The command `backup verify`. */
-import type { BegunMessage, VerificationRequest, VolumesMessage } from '../../admin/messages.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { forEachName } from '../inspect.js';
 import { followOperation } from '../operations.js';
@@ -15,8 +14,7 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
   const { node, pool, readAll } = options;
   const volumes = names.length > 0 ? names : await volumesWithBackups(context);
   return forEachName(volumes, 'verified', async (volume) => {
-    const request: VerificationRequest = { volume, node, pool, readsAll: readAll };
-    const { id } = await context.admin.post<BegunMessage>('/v1/verifications', request);
+    const { id } = await context.admin.post('/v1/verifications', { volume, node, pool, readsAll: readAll });
     const { remark } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
       throw new Failure(reason.exitCode, `the backup of ${volume} is not verified: ${reason.message}`);
@@ -26,7 +24,7 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
 };
 
 async function volumesWithBackups({ admin }: CommandContext): Promise<string[]> {
-  const { volumes } = await admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await admin.get('/v1/volumes');
   const names = volumes.filter(({ status }) => status.lastBackupAt !== undefined).map(({ name }) => name);
   if (names.length > 0) return names.sort();
   throw new Failure(exitCodes.failed, 'no volume has a backup: run "docker openebs backup create VOLUME"');

@@ -1,5 +1,5 @@
 /** `cluster ca`: shows or rotates the certificate authority that all hosts of the cluster trust. */
-import type { AuthorityMessage, ClusterMessage, RotateRequest } from '../../admin/messages.js';
+import type { AuthorityView } from '../../cluster/requests/authority.js';
 import { few } from '../../lib/text.js';
 import type { Call, CommandContext, Run } from '../command.js';
 import { facts, table } from '../output/table.js';
@@ -11,9 +11,7 @@ interface AuthorityOptions extends ConfirmOption, TimeoutOption {
   readonly rotate: boolean;
 }
 
-type Rotation = NonNullable<AuthorityMessage['rotation']>;
-
-const PATH = '/v1/cluster/ca';
+type Rotation = NonNullable<AuthorityView['rotation']>;
 
 const steps: Readonly<Record<Rotation['step'], string>> = {
   trust: 'step 1 of 3, all hosts start to trust the new authority too',
@@ -25,22 +23,22 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
 export const showAuthority: Run<AuthorityOptions> = async (call, context) => {
   const authority = call.options.rotate
     ? await rotate(call, context)
-    : await context.admin.get<AuthorityMessage>(PATH);
+    : await context.admin.get('/v1/cluster/ca');
   return { document: authority, text: textOf(authority) };
 };
 
-async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityMessage> {
-  const { id } = await context.admin.get<ClusterMessage>('/v1/cluster');
+async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityView> {
+  const { id } = await context.admin.get('/v1/cluster');
   const what =
     'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
     'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
     'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
-  const request: RotateRequest = { confirm: await confirmClusterId(call, context, what, id) };
-  const started = await context.admin.post<AuthorityMessage>(PATH, request);
+  const confirm = await confirmClusterId(call, context, what, id);
+  const started = await context.admin.post('/v1/cluster/ca', { confirm });
   const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {
     timeoutMs: call.options.timeout,
-    poll: (pollMs) => context.admin.get<AuthorityMessage>(PATH, {}, pollMs),
+    poll: (pollMs) => context.admin.get('/v1/cluster/ca', {}, pollMs),
     missing: ({ fingerprint, rotation }) => {
       if (rotation !== null) return progressOf(rotation);
       return fingerprint === wanted ? null : 'this host has not received the new authority yet';
@@ -55,7 +53,7 @@ function progressOf({ step, hosts }: Rotation): string {
   return missing.length === 0 ? steps[step] : `${steps[step]}: waiting for ${few(missing)}`;
 }
 
-function textOf({ fingerprint, goodUntil, rotation }: AuthorityMessage): string {
+function textOf({ fingerprint, goodUntil, rotation }: AuthorityView): string {
   const current = [['authority', `SHA-256 ${fingerprint}`] as const, ['valid until', goodUntil] as const];
   if (rotation === null) return facts(current);
   const hosts = rotation.hosts.map(({ hostname, done, problem }) => [

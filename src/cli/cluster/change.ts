@@ -1,6 +1,7 @@
 /** What the commands that change the cluster have in common: request, progress and result. */
 import { hostname } from 'node:os';
-import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
+import type { ClusterMessage } from '../../admin/messages.js';
+import type { ClusterChange } from '../../cluster/requests/deps.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import type { Call, CommandContext, Output } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
@@ -13,15 +14,14 @@ export interface TimeoutOption {
   readonly timeout: number;
 }
 
-/** A POST request after which the plugin restarts. */
+/** A request after which the plugin restarts. */
 export interface Change {
-  readonly path: string;
-  readonly body: object;
+  request(timeoutMs: number): Promise<ClusterChange>;
   /**
    * Describes for the user what is in progress; null if everything is done. `seen` may still come from the old process, which
    * answers until it stops.
    */
-  missing(seen: ClusterMessage, answer: ChangingMessage): string | null;
+  missing(seen: ClusterMessage, answer: ClusterChange): string | null;
 }
 
 const ANSWER_MS = CLUSTER_CHANGE_MS + 30_000;
@@ -37,10 +37,10 @@ export async function changeCluster(
 ): Promise<ClusterMessage> {
   // The installer does this too, but Docker's own commands can also install the plugin. The change does not depend on it.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
-  const answer = await context.admin.post<ChangingMessage>(change.path, change.body, ANSWER_MS);
+  const answer = await change.request(ANSWER_MS);
   return waitFor(context, {
     timeoutMs: call.options.timeout,
-    poll: (pollMs) => context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
+    poll: (pollMs) => context.admin.get('/v1/cluster', {}, pollMs),
     missing: (seen) =>
       change.missing(seen, answer) ?? (seen.etcd.usable ? null : 'waiting for etcd to start'),
     reason: ({ etcd, formation }) => formation?.problem ?? etcd.problem,

@@ -3,7 +3,9 @@
  * disabled.
  */
 import { existsSync } from 'node:fs';
-import type { ClusterMessage, TeardownMessage, TeardownRequest } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
+import type { ClusterMessage } from '../../admin/messages.js';
+import type { Teardown } from '../../cluster/teardown-decision.js';
 import { few } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { findPlugin } from '../engine-client.js';
@@ -44,12 +46,11 @@ export const takeClusterDown: Run<DownOptions> = async (call, context) => {
 
 async function waitUntilDown(
   context: CommandContext,
-  request: TeardownRequest,
+  request: InputOf<'POST', '/v1/cluster/down'>,
   { timeoutMs, nameOf }: { readonly timeoutMs: number; readonly nameOf: (id: string) => string },
-): Promise<TeardownMessage> {
+): Promise<Teardown> {
   /** The same request starts the teardown and returns its progress. */
-  const send = (limitMs?: number) =>
-    context.admin.post<TeardownMessage>('/v1/cluster/down', request, limitMs);
+  const send = (limitMs?: number) => context.admin.post('/v1/cluster/down', request, limitMs);
   // `waitFor` retries after every failure, but a refusal must end the command: so the first request is sent here.
   let last = await send();
   await waitFor(context, {
@@ -80,7 +81,7 @@ async function waitUntilDown(
  */
 async function clusterUnlessDown(context: CommandContext, purge: boolean): Promise<ClusterMessage | null> {
   try {
-    return await context.admin.get<ClusterMessage>('/v1/cluster');
+    return await context.admin.get('/v1/cluster');
   } catch (reason) {
     const plugin = await findPlugin(context.engine).catch(() => null);
     const state = '/var/lib/openebs';

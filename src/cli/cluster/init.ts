@@ -1,6 +1,6 @@
 /** Opens a single host for others to join, and sets the number of voting etcd members. */
 import { isIP } from 'node:net';
-import type { ClusterMessage, InitRequest, VotersRequest } from '../../admin/messages.js';
+import type { VoterCount } from '../../cluster/state/cluster-records.js';
 import { quote } from '../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { untilStarted } from '../install/usable.js';
@@ -10,7 +10,7 @@ import { invite, requestToken } from './tokens.js';
 
 interface InitOptions extends TimeoutOption {
   readonly advertise: string;
-  readonly voters: VotersRequest['voters'] | undefined;
+  readonly voters: VoterCount | undefined;
   readonly hosts: number | undefined;
 }
 
@@ -26,14 +26,10 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
       `invalid --advertise ${quote(address)}: use the IP address at which other hosts reach this host`,
     );
   await untilStarted(context);
-  const { formation } = await context.admin.get<ClusterMessage>('/v1/cluster');
+  const { formation } = await context.admin.get('/v1/cluster');
   const former = formation?.advertise ?? address;
   const cluster = await changeCluster(call, context, {
-    path: '/v1/cluster/init',
-    body: {
-      advertise: address,
-      voters,
-    } satisfies InitRequest,
+    request: (timeoutMs) => context.admin.post('/v1/cluster/init', { advertise: address, voters }, timeoutMs),
     missing: (seen) =>
       seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
   });
@@ -54,7 +50,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
 /** Runs `cluster voters`. */
 export const setVoters: Run = async (call, context) => {
   // The parser has checked that the argument is one of the allowed numbers.
-  const request: VotersRequest = { voters: Number(call.names[0]) as VotersRequest['voters'] };
+  const request = { voters: Number(call.names[0]) as VoterCount };
   await context.admin.post('/v1/cluster/voters', request);
   return {
     document: request,

@@ -1,5 +1,6 @@
 /** `cluster join` and `cluster leave`. */
-import type { ClusterMessage, JoinRequest, LeaveRequest, VolumesMessage } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
+import type { ClusterMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { untilStarted } from '../install/usable.js';
@@ -17,15 +18,14 @@ interface LeaveOptions extends TimeoutOption {
 
 /** Runs `cluster join`. */
 export const joinCluster: Run<JoinOptions> = async (call, context) => {
-  const body: JoinRequest = {
+  const body: InputOf<'POST', '/v1/cluster/join'> = {
     token: await tokenOf(call, context),
     advertise: call.options.advertise,
     discovery: call.options.discovery,
   };
   await untilStarted(context);
   const cluster = await changeCluster(call, context, {
-    path: '/v1/cluster/join',
-    body,
+    request: (timeoutMs) => context.admin.post('/v1/cluster/join', body, timeoutMs),
     missing: ({ id, formation }, { cluster: wanted }) =>
       id === wanted && formation !== undefined ? null : 'joining the cluster',
   });
@@ -47,12 +47,11 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
 
 /** Runs `cluster leave`. */
 export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
-  const before = await context.admin.get<ClusterMessage>('/v1/cluster');
-  const body: LeaveRequest = { force: call.options.force };
+  const before = await context.admin.get('/v1/cluster');
+  const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
   if (call.options.force) await reportLosses(context, before);
   const cluster = await changeCluster(call, context, {
-    path: '/v1/cluster/leave',
-    body,
+    request: (timeoutMs) => context.admin.post('/v1/cluster/leave', body, timeoutMs),
     missing: ({ id, formation }) => {
       const isAlone = formation === undefined || formation.role === 'alone';
       const hasLeft = id !== null && id !== before.id && isAlone;
@@ -63,7 +62,7 @@ export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
 };
 
 async function reportLosses(context: CommandContext, { node }: ClusterMessage): Promise<void> {
-  const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await context.admin.get('/v1/volumes');
   const here = volumes.filter(({ status }) => status.node === node).map(({ name }) => name);
   if (here.length > 0)
     context.printError(`the cluster loses ${count(here.length, 'volume')}: ${few(here)}\n`);

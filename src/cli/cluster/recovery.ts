@@ -1,6 +1,6 @@
 /** Starts a new etcd with one member, on this host. The other hosts then switch to it. */
 import path from 'node:path';
-import type { ClusterMessage, RecoverRequest } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, type Output, type Run } from '../command.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
@@ -10,7 +10,7 @@ type RecoverOptions = ConfirmOption & TimeoutOption;
 
 /** Runs `cluster recover`, which uses the data of the member on this host. */
 export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
-  const { id } = await context.admin.get<ClusterMessage>('/v1/cluster');
+  const { id } = await context.admin.get('/v1/cluster');
   const what =
     "This starts a new etcd with the data of this host's member. Records that only the other members have " +
     'are lost. Continue only if most voting members are permanently lost.';
@@ -21,10 +21,8 @@ export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
 export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => {
   const file = path.resolve(call.names[0] ?? '');
   // A new host has a cluster of its own, or none.
-  const { id } = await context.admin.get<{ id: string }>(
-    `/v1/cluster/state-backups/cluster?file=${encodeURIComponent(file)}`,
-  );
-  const { id: present } = await context.admin.get<ClusterMessage>('/v1/cluster');
+  const { id } = await context.admin.get('/v1/cluster/state-backups/cluster', { file });
+  const { id: present } = await context.admin.get('/v1/cluster');
   const isForeign = present !== null && present !== id;
   const what =
     (isForeign
@@ -39,11 +37,10 @@ export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => 
 async function recover(
   call: Call<RecoverOptions>,
   context: CommandContext,
-  body: RecoverRequest,
+  body: InputOf<'POST', '/v1/cluster/recover'>,
 ): Promise<Output> {
   const cluster = await changeCluster(call, context, {
-    path: '/v1/cluster/recover',
-    body,
+    request: (timeoutMs) => context.admin.post('/v1/cluster/recover', body, timeoutMs),
     // Only this ID shows that the recovery is complete: the cluster looks the same before and after.
     missing: ({ formation }, { change }) => (formation?.change === change ? null : 'replacing etcd'),
   });

@@ -1,16 +1,14 @@
 /** Creates and lists state backups: copies of the records of the cluster. recovery.ts restores them. */
-import type { StateBackupsMessage } from '../../admin/messages.js';
 import { exitCodes, Failure, type QuietOption, type Run } from '../command.js';
 import { count, size, table } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 
-const PATH = '/v1/cluster/state-backups';
 /** This is enough for a large etcd on a slow disk. */
 const BACKUP_MS = 300_000;
 
 /** Runs `cluster state-backup`. Standard output has only the path, so that a script can pass it to `cluster state-backup restore`. */
 export const makeStateBackup: Run = async (_call, context) => {
-  const [created] = (await context.admin.post<StateBackupsMessage>(PATH, {}, BACKUP_MS)).backups;
+  const [created] = (await context.admin.post('/v1/cluster/state-backups', {}, BACKUP_MS)).backups;
   if (created === undefined)
     throw new Failure(
       exitCodes.failed,
@@ -24,7 +22,7 @@ export const makeStateBackup: Run = async (_call, context) => {
 
 /** Runs `cluster state-backup ls`. */
 export const listStateBackups: Run<QuietOption> = async (call, context) => {
-  const { backups } = await context.admin.get<StateBackupsMessage>(PATH);
+  const { backups } = await context.admin.get('/v1/cluster/state-backups');
   const rows = backups.map(({ file, createdAt, cluster, keys, bytes, revision }) => [
     file,
     createdAt,

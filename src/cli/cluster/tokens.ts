@@ -1,7 +1,8 @@
 /** Creates, lists and revokes join tokens. */
-import type { NewTokenMessage, TokenRequest, TokensMessage } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
+import type { NewToken } from '../../cluster/requests/tokens.js';
 import type { CommandContext, QuietOption, Run } from '../command.js';
-import { removeEach } from '../inspect.js';
+import { forEachName } from '../inspect.js';
 import { table } from '../output/table.js';
 
 interface CreateOptions {
@@ -10,8 +11,6 @@ interface CreateOptions {
   readonly ttl: number | undefined;
   readonly quiet: boolean;
 }
-
-const PATH = '/v1/cluster/tokens';
 
 /** Runs `cluster token create`. */
 export const createToken: Run<CreateOptions> = async (call, context) => {
@@ -27,7 +26,7 @@ export const createToken: Run<CreateOptions> = async (call, context) => {
 
 /** Runs `cluster token ls`. */
 export const listTokens: Run<QuietOption> = async (call, context) => {
-  const { tokens } = await context.admin.get<TokensMessage>(PATH);
+  const { tokens } = await context.admin.get('/v1/cluster/tokens');
   const rows = tokens.map(({ id, createdAt, expiresAt, joined, hosts }) => [
     id,
     createdAt,
@@ -41,11 +40,15 @@ export const listTokens: Run<QuietOption> = async (call, context) => {
 };
 
 /** Runs `cluster token revoke`. */
-export const revokeTokens: Run = (call, context) => removeEach(call, context, PATH, 'revoked');
+export const revokeTokens: Run = ({ names }, { admin }) =>
+  forEachName(names, 'revoked', (id) => admin.remove('/v1/cluster/tokens/:id', { id }));
 
 /** Asks the plugin for a new join token. */
-export function requestToken({ admin }: CommandContext, request: TokenRequest): Promise<NewTokenMessage> {
-  return admin.post<NewTokenMessage>(PATH, request);
+export function requestToken(
+  { admin }: CommandContext,
+  request: InputOf<'POST', '/v1/cluster/tokens'>,
+): Promise<NewToken> {
+  return admin.post('/v1/cluster/tokens', request);
 }
 
 /**
@@ -53,7 +56,7 @@ export function requestToken({ admin }: CommandContext, request: TokenRequest): 
  * lines, because other users can see the arguments of a command in the list of processes. If both lines are pasted into a
  * terminal, the command reads the token.
  */
-export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewTokenMessage): string {
+export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewToken): string {
   const who = hosts === 1 ? 'One more host' : `${String(hosts)} new hosts`;
   const how = 'On a new host, run the first line as root, then paste the second line, the secret token';
   context.printError(`${who} can join until ${expiresAt} (token ID ${id}).\n${how}:\n\n`);

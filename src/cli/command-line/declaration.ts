@@ -15,8 +15,8 @@ export interface Command {
   readonly arguments?: readonly Argument[];
   readonly options?: OptionTable;
   /**
-   * Set if the members of the group docker can run the command; a function decides that for each call. It may then send only the
-   * requests in admin/read-only.ts. All other commands need root.
+   * Set if the members of the group docker can run the command; a function decides that for each call. It may then call only
+   * routes that have `isReadOnly`. All other commands need root.
    */
   readonly isReadOnly?: true | ((call: Call) => boolean);
   /** Loads the code only when the command runs, so that the program starts fast. */

@@ -1,5 +1,4 @@
 /** Declares the commands that maintain the cluster as a whole. */
-import type { StateBackupsMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { confirm, timeout, voterCount } from './shared.js';
@@ -7,7 +6,7 @@ import { confirm, timeout, voterCount } from './shared.js';
 const ASKS_FOR_ID = 'The command asks you to type the cluster ID.';
 
 const stateBackupFile = text('FILE', async (admin) => {
-  const { backups } = await admin.get<StateBackupsMessage>('/v1/cluster/state-backups');
+  const { backups } = await admin.get('/v1/cluster/state-backups');
   return backups.map(({ file }) => file);
 });
 

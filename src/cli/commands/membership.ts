@@ -1,5 +1,4 @@
 /** Declares the commands with which hosts form, join and leave a cluster. */
-import type { TokensMessage } from '../../admin/messages.js';
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
 import { nodeName, timeout, voterCount } from './shared.js';
@@ -7,7 +6,7 @@ import { nodeName, timeout, voterCount } from './shared.js';
 const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
 
 const tokenId = text('ID', async (admin) => {
-  const { tokens } = await admin.get<TokensMessage>('/v1/cluster/tokens');
+  const { tokens } = await admin.get('/v1/cluster/tokens');
   return tokens.map(({ id }) => id);
 });
 

@@ -1,10 +1,9 @@
 /** Declares the commands for operations. */
-import type { OperationsMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 
 const runningOperation = text('OPERATION', async (admin) => {
-  const { operations } = await admin.get<OperationsMessage>('/v1/operations');
+  const { operations } = await admin.get('/v1/operations');
   return operations.filter(({ state }) => state === 'running').map(({ id }) => id);
 });
 

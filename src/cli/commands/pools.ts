@@ -1,10 +1,9 @@
 /** Declares the commands for pools. */
-import type { PoolsMessage } from '../../admin/messages.js';
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 
 const poolName = text('NAME', async (admin) => {
-  const { pools } = await admin.get<PoolsMessage>('/v1/pools');
+  const { pools } = await admin.get('/v1/pools');
   return [...new Set(pools.map(({ name }) => name))];
 });
 

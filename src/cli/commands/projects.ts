@@ -1,16 +1,15 @@
 /** Declares the commands for Compose projects. */
-import type { ProjectsMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { ABOUT_NODE, nodeName } from './shared.js';
 
 const project = text('PROJECT', async (admin) => {
-  const { projects } = await admin.get<ProjectsMessage>('/v1/projects');
+  const { projects } = await admin.get('/v1/projects');
   return projects.map(({ name }) => name);
 });
 
 const snapshot = text('SNAPSHOT', async (admin) => {
-  const { projects } = await admin.get<ProjectsMessage>('/v1/projects');
+  const { projects } = await admin.get('/v1/projects');
   return [...new Set(projects.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)))];
 });
 

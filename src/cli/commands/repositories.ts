@@ -1,12 +1,11 @@
 /** Declares the commands for the repositories of backups. */
-import type { RepositoriesMessage } from '../../admin/messages.js';
 import { parseSize } from '../../lib/size.js';
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { text, type ValueType } from '../command-line/values.js';
 
 /** The name of an existing repository. */
 export const repositoryName = text('NAME', async (admin) => {
-  const { repositories } = await admin.get<RepositoriesMessage>('/v1/repositories');
+  const { repositories } = await admin.get('/v1/repositories');
   return repositories.map(({ name }) => name);
 });
 

@@ -1,18 +1,17 @@
 /** Options and types of values that several groups of commands use. */
-import type { NodesMessage, VolumesMessage } from '../../admin/messages.js';
 import { namesOfHosts } from '../../lib/host-names.js';
 import { flag, type Option, optional, withDefault } from '../command-line/declaration.js';
 import { duration, oneOf, text } from '../command-line/values.js';
 
 /** The name of an existing volume. */
 export const volumeName = text('NAME', async (admin) => {
-  const { volumes } = await admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await admin.get('/v1/volumes');
   return volumes.map(({ name }) => name);
 });
 
 /** The name or ID of a node. */
 export const nodeName = text('NODE', async (admin) => {
-  const { nodes } = await admin.get<NodesMessage>('/v1/nodes');
+  const { nodes } = await admin.get('/v1/nodes');
   return nodes.map(({ id }) => id).map(namesOfHosts(nodes));
 });
 

@@ -1,5 +1,4 @@
 /** Declares the commands for snapshots. */
-import type { SnapshotsMessage, VolumesMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { pretty, volumeName } from './shared.js';
@@ -7,10 +6,10 @@ import { pretty, volumeName } from './shared.js';
 const volume = text('VOLUME', volumeName.suggest);
 
 const snapshotReference = text('VOLUME@NAME', async (admin) => {
-  const { volumes } = await admin.get<VolumesMessage>('/v1/volumes');
+  const { volumes } = await admin.get('/v1/volumes');
   const lists = volumes
     .filter(({ status }) => status.snapshots !== undefined)
-    .map(({ name }) => admin.get<SnapshotsMessage>('/v1/snapshots', { volume: name }));
+    .map(({ name }) => admin.get('/v1/snapshots', { volume: name }));
   return (await Promise.all(lists)).flatMap(({ snapshots }) =>
     snapshots.map((one) => `${one.volume}@${one.name}`),
   );

@@ -1,11 +1,10 @@
 /** Declares the commands for volumes. */
-import type { TrashMessage } from '../../admin/messages.js';
 import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { ABOUT_NODE, nodeName, pretty, volumeName } from './shared.js';
 
 const deletedVolumeName = text('NAME', async (admin) => {
-  const { volumes } = await admin.get<TrashMessage>('/v1/trash');
+  const { volumes } = await admin.get('/v1/trash');
   return [...new Set(volumes.map(({ name }) => name))];
 });
 

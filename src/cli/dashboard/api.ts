@@ -1,15 +1,5 @@
 /** All that the page can ask for. It never reaches the admin socket itself, so its secret cannot destroy data or read a key. */
-import type {
-  EventsMessage,
-  NewBackupRequest,
-  NodesMessage,
-  RepositoriesMessage,
-  RepositoryBackupsMessage,
-  ResizeRequest,
-  SnapshotCostMessage,
-  SnapshotsMessage,
-  TakeSnapshotRequest,
-} from '../../admin/messages.js';
+import type { BackupsMessage } from '../../services/backups/admin-routes.js';
 import type { AdminClient } from '../clients.js';
 import { eventRow } from '../events.js';
 import { namesOfNodes } from '../nodes.js';
@@ -32,23 +22,24 @@ export function createApi(admin: AdminClient): Api {
     'GET /api/overview': createOverviewReader(admin),
     'GET /api/services': shareCalls(() => admin.get('/v1/services')),
     'GET /api/events': shareCalls(() => readEvents(admin)),
-    'GET /api/io': ({ volume }) => admin.get('/v1/io', { volume }),
+    'GET /api/io': ({ volume = '' }) => admin.get('/v1/io', { volume }),
     'GET /api/snapshots': ({ volume = '' }) => readSnapshots(admin, volume),
     'GET /api/backups': async ({ volume = '' }) => backupsOf(await listBackups(), volume),
     'GET /api/cost': ({ volume = '' }) => readCost(admin, volume),
     'POST /api/snapshot'({ volume = '', yes }) {
-      const request: TakeSnapshotRequest = { volume, maxHoldMs: maxHoldMsOf(yes) };
-      return admin.post('/v1/snapshots', request);
+      return admin.post('/v1/snapshots', { volume, maxHoldMs: maxHoldMsOf(yes) });
     },
     'POST /api/backup'({ volume = '', yes }) {
-      const request: NewBackupRequest = { type: 'volume', name: volume, maxHoldMs: maxHoldMsOf(yes) };
-      return admin.post('/v1/backup-runs', request, SLOW_MS);
+      return admin.post(
+        '/v1/backup-runs',
+        { type: 'volume', name: volume, maxHoldMs: maxHoldMsOf(yes) },
+        SLOW_MS,
+      );
     },
     'POST /api/resize'({ volume = '', size: wanted = '' }) {
-      const request: ResizeRequest = { volume, size: wanted };
-      return admin.post('/v1/resizes', request);
+      return admin.post('/v1/resizes', { volume, size: wanted });
     },
-    async 'POST /api/restore'({ id, name }) {
+    async 'POST /api/restore'({ id = '', name }) {
       await admin.post('/v1/trash/restore', { name: id, newName: name }, SLOW_MS);
       return {};
     },
@@ -60,21 +51,21 @@ function maxHoldMsOf(yes: string | undefined): number | undefined {
 }
 
 async function readCost(admin: AdminClient, volume: string): Promise<Cost> {
-  const cost = await admin.get<SnapshotCostMessage>('/v1/snapshots/cost', { volume });
+  const cost = await admin.get('/v1/snapshots/cost', { volume });
   return { text: describeCost(`volume ${volume}`, cost), needsConsent: cost.holdMs > UNASKED_HOLD_MS };
 }
 
 async function readEvents(admin: AdminClient): Promise<EventRows> {
   const [{ nodes }, { events }] = await Promise.all([
-    admin.get<NodesMessage>('/v1/nodes'),
-    admin.get<EventsMessage>('/v1/events', { limit: String(EVENTS) }),
+    admin.get('/v1/nodes'),
+    admin.get('/v1/events', { limit: String(EVENTS) }),
   ]);
   const nameOf = namesOfNodes(nodes);
   return events.map((event) => eventRow(event, nameOf(event.node))).reverse();
 }
 
 async function readSnapshots(admin: AdminClient, volume: string): Promise<History> {
-  const { snapshots } = await admin.get<SnapshotsMessage>('/v1/snapshots', { volume });
+  const { snapshots } = await admin.get('/v1/snapshots', { volume });
   const points = snapshots.map(({ allocatedBytes, createdAt, kind, name }): PointInTime => ({
     type: 'snapshot',
     name,
@@ -85,13 +76,13 @@ async function readSnapshots(admin: AdminClient, volume: string): Promise<Histor
   return { points, problems: [] };
 }
 
-async function readBackups(admin: AdminClient): Promise<RepositoryBackupsMessage> {
-  const { repositories } = await admin.get<RepositoriesMessage>('/v1/repositories');
+async function readBackups(admin: AdminClient): Promise<BackupsMessage> {
+  const { repositories } = await admin.get('/v1/repositories');
   if (repositories.length === 0) return { backups: [], problems: [] };
   return admin.get('/v1/repositories/backups', {}, SLOW_MS);
 }
 
-function backupsOf({ backups, problems }: RepositoryBackupsMessage, volume: string): History {
+function backupsOf({ backups, problems }: BackupsMessage, volume: string): History {
   const points = backups
     .filter(({ name, type }) => type === 'volume' && name === volume)
     .map(({ id, kind, repository, sizeBytes, time }): PointInTime => ({

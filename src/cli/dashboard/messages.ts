@@ -1,5 +1,6 @@
 /** What the server of the dashboard sends to its page. Hosts have their names, and times are in the format of RFC 3339. */
-import type { DeletedVolumeMessage, OperationMessage, VolumeMessage } from '../../admin/messages.js';
+import type { OperationMessage, VolumeMessage } from '../../admin/messages.js';
+import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
 import type { Finding } from '../status/finding.js';
 
 /** GET /api/overview */
@@ -11,7 +12,7 @@ export interface Overview {
   readonly hosts: readonly HostView[];
   readonly cephPools: readonly PoolView[];
   readonly volumes: readonly VolumeRow[];
-  readonly trash: readonly DeletedVolumeMessage[];
+  readonly trash: readonly DeletedVolumeView[];
   /** This and the next are null while etcd does not answer. */
   readonly projects: readonly ProjectRow[] | null;
   readonly operations: readonly OperationRow[] | null;

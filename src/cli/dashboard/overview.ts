@@ -1,13 +1,8 @@
 /** Joins the answers of the plugin into the overview. Its problems are those of `status`. */
-import type {
-  FailoverView,
-  InventoryMessage,
-  NodeMessage,
-  RepositoriesMessage,
-  TrashMessage,
-  VolumeMessage,
-} from '../../admin/messages.js';
+import type { AnswerOf } from '../../admin/contract.js';
+import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
+import type { FailoverView } from '../../services/failover/view.js';
 import type { AdminClient } from '../clients.js';
 import { namesOfNodes, shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
@@ -21,12 +16,12 @@ import { keepRecent, shareCalls } from './shared-calls.js';
 
 /** The documents of `status`, and three more. Each of these is missing if the plugin could not give it. */
 interface Sources extends Documents {
-  readonly inventory: InventoryMessage | undefined;
-  readonly repositories: RepositoriesMessage | undefined;
-  readonly trash: TrashMessage | undefined;
+  readonly inventory: AnswerOf<'GET', '/v1/inventory'> | undefined;
+  readonly repositories: AnswerOf<'GET', '/v1/repositories'> | undefined;
+  readonly trash: AnswerOf<'GET', '/v1/trash'> | undefined;
 }
 
-type Inventory = InventoryMessage['hosts'][number];
+type Inventory = AnswerOf<'GET', '/v1/inventory'>['hosts'][number];
 type Container = Inventory['containers'][number];
 
 /** Each check of Ceph starts programs on all hosts, and takes long while Ceph is unreachable. */
@@ -40,14 +35,13 @@ const ON_EACH_HOST = /^(localhost$|::1$|127\.|172\.17\.)/i;
 export function createOverviewReader(admin: AdminClient): () => Promise<Overview> {
   const recentCeph = keepRecent(() => readCeph(admin), CEPH_EVERY_MS);
   const recentProjects = keepRecent(() => readProjectProblems(admin), PROJECTS_EVERY_MS);
-  const ifAnswered = <Message>(path: string) => admin.get<Message>(path).catch(() => undefined);
   return shareCalls(async () => {
     const documents = await readDocuments(admin, recentCeph(), recentProjects());
     const { usable } = documents.cluster.etcd;
     const [trash, inventory, repositories] = await Promise.all([
-      ifAnswered<TrashMessage>('/v1/trash'),
-      usable ? ifAnswered<InventoryMessage>('/v1/inventory') : undefined,
-      usable ? ifAnswered<RepositoriesMessage>('/v1/repositories') : undefined,
+      admin.get('/v1/trash').catch(() => undefined),
+      usable ? admin.get('/v1/inventory').catch(() => undefined) : undefined,
+      usable ? admin.get('/v1/repositories').catch(() => undefined) : undefined,
     ]);
     return overviewOf({ ...documents, trash, inventory, repositories });
   });

@@ -1,13 +1,6 @@
 /** Checks the plugin, and what it reports about this host and the others. */
-import type {
-  ClusterMessage,
-  HealthMessage,
-  NeighbourMessage,
-  NeighboursMessage,
-  NodesMessage,
-  PoolProblemsMessage,
-  VolumesMessage,
-} from '../../admin/messages.js';
+import type { HealthMessage, NodesMessage } from '../../admin/messages.js';
+import type { NeighbourReport } from '../../cluster/neighbours.js';
 import { few } from '../../lib/text.js';
 import type { AdminClient } from '../clients.js';
 import { NoPermission } from '../command.js';
@@ -54,7 +47,7 @@ const seeStatus = 'run "docker openebs cluster status": it shows the causes and 
 /** Checks that the plugin answers. */
 export async function checkAdminSocket(admin: Pick<AdminClient, 'get'>): Promise<Check> {
   try {
-    return judgeHealth(await admin.get<HealthMessage>('/v1/health'));
+    return judgeHealth(await admin.get('/v1/health'));
   } catch (reason) {
     if (reason instanceof NoPermission) return skip('admin socket', 'ask the plugin on this host');
     const todo = `find the reason in the plugin's log: ${LOG_COMMAND}`;
@@ -72,7 +65,7 @@ export function judgeHealth({ problems, version }: HealthMessage): Check {
 
 /** Checks the etcd member of this host. It returns a result only if the member cannot run. */
 export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
-  const cluster = await admin.get<ClusterMessage>('/v1/cluster').catch(() => null);
+  const cluster = await admin.get('/v1/cluster').catch(() => null);
   const failure = cluster && ownMemberFailure(cluster);
   if (!failure) return [];
   const check = cluster.etcd.usable ? warn : fail;
@@ -81,7 +74,7 @@ export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Chec
 
 /** Checks the pools of this host. It returns a result only for each problem. */
 export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
-  const answer = await admin.get<PoolProblemsMessage>('/v1/pools/problems').catch(() => null);
+  const answer = await admin.get('/v1/pools/problems').catch(() => null);
   const means = 'volumes are unavailable, or a reboot can lose their data';
   return (answer?.problems ?? []).map((problem) =>
     fail('pools', problem, means, 'fix the cause that is named above'),
@@ -90,7 +83,7 @@ export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check
 
 /** Checks for volumes with errors. It returns nothing if the plugin does not answer: `checkAdminSocket` reports that. */
 export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
-  const answer = await admin.get<VolumesMessage>('/v1/volumes').catch(() => null);
+  const answer = await admin.get('/v1/volumes').catch(() => null);
   if (answer === null) return [];
   const failed = answer.volumes.filter(({ status }) => (status.error ?? '') !== '').map(({ name }) => name);
   if (failed.length === 0) return [ok('volumes', 'this host reports no problem with a volume')];
@@ -104,8 +97,8 @@ export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Che
  */
 export async function checkNeighbours(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answers = Promise.all([
-    admin.get<NeighboursMessage>('/v1/cluster/neighbours'),
-    admin.get<NodesMessage>('/v1/nodes').catch(() => null),
+    admin.get('/v1/cluster/neighbours'),
+    admin.get('/v1/nodes').catch(() => null),
   ]);
   return answers.then(
     ([{ neighbours }, known]) => judgeNeighbours(neighbours, known?.nodes),
@@ -117,7 +110,7 @@ const HOSTS = 'other hosts';
 
 /** Judges the ports and clocks of the other hosts. */
 export function judgeNeighbours(
-  neighbours: readonly NeighbourMessage[],
+  neighbours: readonly NeighbourReport[],
   nodes: NodesMessage['nodes'] = [],
 ): Check[] {
   if (neighbours.length === 0) return [];
@@ -133,11 +126,11 @@ export function judgeNeighbours(
 }
 
 /** With the user's etcd, a host has no ports for etcd or for joining. */
-function isOnlyLink(ports: NeighbourMessage['ports']): boolean {
+function isOnlyLink(ports: NeighbourReport['ports']): boolean {
   return ports.every(({ purpose }) => purpose === 'link');
 }
 
-function judgeHost({ hostname, address, alive, ports }: NeighbourMessage, diskProblem?: string): Check[] {
+function judgeHost({ hostname, address, alive, ports }: NeighbourReport, diskProblem?: string): Check[] {
   if (diskProblem !== undefined) {
     const means = 'that host cannot store anything, so its member of etcd may have stopped';
     return [
@@ -166,7 +159,7 @@ function judgeHost({ hostname, address, alive, ports }: NeighbourMessage, diskPr
 /** etcd logs a warning if clocks differ by more than this. */
 const MAX_DIFFERENCE_MS = 1000;
 
-function judgeClocks(neighbours: readonly NeighbourMessage[]): Check[] {
+function judgeClocks(neighbours: readonly NeighbourReport[]): Check[] {
   const clocks = neighbours.flatMap(({ hostname, clock }) => (clock ? [{ hostname, ...clock }] : []));
   if (clocks.length === 0) return [];
   const wrong = clocks.filter(({ aheadMs, withinMs }) => Math.abs(aheadMs) - withinMs > MAX_DIFFERENCE_MS);

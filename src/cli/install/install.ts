@@ -1,7 +1,6 @@
 /** Installs or upgrades the plugin from a release archive. */
 import { cp, readlink, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
-import type { PoolProblemsMessage } from '../../admin/messages.js';
 import { COMMAND_FILE, COMMAND_LINK, LINK_BY_HAND } from '../../lib/command-files.js';
 import { exists } from '../../lib/files.js';
 import type { CommandContext, Run } from '../command.js';
@@ -68,7 +67,7 @@ async function warnWithoutCommand(context: CommandContext): Promise<void> {
 
 /** Warns of each problem of the pools, such as a state directory in memory, and returns the last line of the output. */
 export async function describeInstalled(context: CommandContext, version: string): Promise<string> {
-  const answer = await context.admin.get<PoolProblemsMessage>('/v1/pools/problems').catch(() => null);
+  const answer = await context.admin.get('/v1/pools/problems').catch(() => null);
   const problems = answer?.problems ?? [];
   for (const problem of problems) context.printError(`warning: ${problem}\n`);
   const running = `the plugin openebs ${version} is running`;

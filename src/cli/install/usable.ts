@@ -33,7 +33,7 @@ export async function untilStarted(context: CommandContext): Promise<void> {
   let report: string | null | undefined;
   let reportedAtMs = 0;
   while (performance.now() < endMs) {
-    const seen = await context.admin.get<HealthMessage>('/v1/health').catch((reason: unknown) => {
+    const seen = await context.admin.get('/v1/health').catch((reason: unknown) => {
       if (reason instanceof PluginStarting) return reason;
       // The plugin has answered, so there is nothing to wait for.
       if (reason instanceof Failure && reason.exitCode !== exitCodes.unreachable) return null;
@@ -58,8 +58,8 @@ export function untilUsable(context: CommandContext): Promise<PluginState> {
     poll: async (pollMs) => ({
       // First: if the old container is gone by now, only the new one can answer the next question.
       etcdImage: await readEtcdImage(context),
-      cluster: await context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
-      health: await context.admin.get<HealthMessage>('/v1/health', {}, pollMs),
+      cluster: await context.admin.get('/v1/cluster', {}, pollMs),
+      health: await context.admin.get('/v1/health', {}, pollMs),
     }),
     missing(state) {
       const { cluster, health } = state;

@@ -1,22 +1,17 @@
 /** The commands that take, list, restore and remove the snapshots of Compose projects. */
 import { existsSync } from 'node:fs';
-import type {
-  BegunRollback,
-  BegunSnapshot,
-  FailoversMessage,
-  ListedProject,
-  ListedSnapshot,
-  ProjectRollbackRequest,
-  ProjectsMessage,
-  ProjectSnapshotRequest,
-  ProjectSnapshotView,
-  ProjectView,
-  SnapshotCostMessage,
-} from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asObject, asText } from '../../lib/json.js';
 import { adviseOnData } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
+import type {
+  BegunRollback,
+  ListedProject,
+  ListedSnapshot,
+  ProjectSnapshotView,
+  ProjectView,
+} from '../../services/projects/project-requests.js';
 import {
   type CommandContext,
   exitCodes,
@@ -33,13 +28,10 @@ import { type ComposeProject, readConfiguration } from './configuration.js';
 import { type Restored, restoreFiles } from './project-files.js';
 import { withStandbys } from './standbys.js';
 
-const PATH = '/v1/projects';
 /** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
 export const CHANGE_TIMEOUT_MS = 5 * 60_000;
 /** A copy of a large volume takes hours. */
 export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
-
-const pathOf = (project: string) => `${PATH}/${encodeURIComponent(project)}`;
 
 /**
  * Asks the plugin about a project.
@@ -49,7 +41,7 @@ export async function describeProject(
   { admin, engine }: CommandContext,
   project: string,
 ): Promise<ProjectView> {
-  const view = await admin.get<ProjectView>(pathOf(project));
+  const view = await admin.get('/v1/projects/:name', { name: project });
   if (view.containers.length > 0) return view;
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const listed = await engine.ask(`/containers/json?all=1&filters=${filters}`).catch(() => []);
@@ -69,14 +61,10 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
   const { configuration } = await readConfiguration(
     composeProjectOf(await describeProject(context, project)),
   );
-  const cost = await admin.get<SnapshotCostMessage>(`${pathOf(project)}/cost`);
+  const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
-  const request: ProjectSnapshotRequest = { project, name, configuration, maxHoldMs };
-  const { operation, snapshot } = await admin.post<BegunSnapshot>(
-    `${PATH}/snapshots`,
-    request,
-    CHANGE_TIMEOUT_MS,
-  );
+  const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, configuration, maxHoldMs };
+  const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   return { document: snapshot, text: `${snapshot.name}\n`, notes: snapshot.notes };
 };
@@ -92,8 +80,12 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
       `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
     );
   const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
-  const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
-  const begun = await context.admin.post<BegunRollback>(`${PATH}/rollbacks`, request, CHANGE_TIMEOUT_MS);
+  const request: InputOf<'POST', '/v1/projects/rollbacks'> = {
+    project,
+    snapshot: snapshot.name,
+    configuration,
+  };
+  const begun = await context.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) context.printError(`${done}\n`);
   if (!begun.lacksOnlyFiles)
@@ -136,7 +128,7 @@ async function finishRollback(
   if (!lacksOnlyFiles) await follow(handover, lastStep);
   const restored = await restoreFiles(begun.files);
   const isComplete = restored.problems.length === 0;
-  if (isComplete) await context.admin.post(`${PATH}/restored-files`, { project, operation });
+  if (isComplete) await context.admin.post('/v1/projects/restored-files', { project, operation });
   if (lacksOnlyFiles) return restored;
   // Without its files the last step fails, and the command still has to say what was done.
   const { remark } = await (isComplete ? follow() : follow(lastStep));
@@ -230,7 +222,7 @@ function damagedNote(project: string, damaged: readonly string[]): string {
 
 /** Runs `project ls`. */
 export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
-  const listed = await context.admin.get<ProjectsMessage>(PATH);
+  const listed = await context.admin.get('/v1/projects');
   const projects = listed.projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
   const names = projects.map(({ name }) => name);
   if (project !== undefined) {
@@ -239,7 +231,7 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
     return listSnapshots(view, options);
   }
   if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
-  const standbys = await context.admin.get<FailoversMessage>('/v1/failovers');
+  const standbys = await context.admin.get('/v1/failovers');
   const rows = projects.map((one) => {
     const newest = one.snapshots.at(-1);
     return [one.name, String(one.containers.length), countSnapshots(one), newest ? ageOf(newest) : ''];
@@ -288,7 +280,7 @@ function countSnapshots({ snapshots, damaged }: ListedProject): string {
 /** Runs `project rm`. */
 export const removeProjectSnapshots: Run = ({ names: [project = '', ...names] }, { admin }) =>
   forEachName(names, 'removed', (snapshot) =>
-    admin.post(`${PATH}/remove`, { project, snapshot }, CHANGE_TIMEOUT_MS),
+    admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),
   );
 
 function ageOf({ createdAt }: ProjectSnapshotView): string {

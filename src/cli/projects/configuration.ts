@@ -1,9 +1,9 @@
 /** Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute the hashes in its labels. */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
-import type { Configuration, Service } from '../../admin/messages.js';
 import type { ComposeSource } from '../../lib/compose-source.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import type { Configuration, Service } from '../../services/projects/manifest.js';
 import { readFiles } from './project-files.js';
 
 /** The names that Compose looks for without `--file`, in its order. */

@@ -1,5 +1,5 @@
 /** The command that moves a Compose project to another host. */
-import type { BegunMove, ProjectMoveRequest, ProjectView } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { Failure, type Run } from '../command.js';
 import { askNodes, findNode, namesOfNodes } from '../nodes.js';
 import { followMove } from '../operations.js';
@@ -21,15 +21,15 @@ export const moveProject: Run<ProjectMoveOptions> = async (
   const node = findNode(nodes, name);
   if (node instanceof Failure) throw node;
   const host = namesOfNodes(nodes)(node.id);
-  const view = await admin.get<ProjectView>(`/v1/projects/${encodeURIComponent(project)}`);
+  const view = await admin.get('/v1/projects/:name', { name: project });
   const read = view.containers.length > 0 ? await readConfiguration(composeProjectOf(view)) : undefined;
-  const request: ProjectMoveRequest = {
+  const request: InputOf<'POST', '/v1/projects/moves'> = {
     project,
     node: node.id,
     force: options.force,
     configuration: read?.configuration,
   };
-  const { operation, notes } = await admin.post<BegunMove>('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
+  const { operation, notes } = await admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
   const output = { document: { project, host, operation, notes }, text: `${project}\n` };
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;

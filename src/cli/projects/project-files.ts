@@ -12,8 +12,8 @@ import {
   unlink,
 } from 'node:fs/promises';
 import path from 'node:path';
-import type { SavedFile } from '../../admin/messages.js';
 import { type FileRights, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import type { SavedFile } from '../../services/projects/manifest.js';
 import { exitCodes, Failure } from '../command.js';
 
 /** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */

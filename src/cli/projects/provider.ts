@@ -3,9 +3,11 @@
  * that depend on it, and reads lines of JSON: https://github.com/docker/compose/blob/main/docs/extension.md
  */
 import { parseArgs } from 'node:util';
-import type { BegunUpdate, PreparedUpdate, Service, ProjectUpdateRequest } from '../../admin/messages.js';
+import type { InputOf } from '../../admin/contract.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few, quote } from '../../lib/text.js';
+import type { Service } from '../../services/projects/manifest.js';
+import type { BegunUpdate } from '../../services/projects/project-requests.js';
 import { duration, type ValueType, wholeNumber } from '../command-line/values.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from '../command.js';
 import { followOperation } from '../operations.js';
@@ -124,7 +126,7 @@ async function prepareUpdate(
     source: caller?.source ?? view.source,
     program: caller ? [caller.program] : ['docker', 'compose'],
   });
-  const request: ProjectUpdateRequest = {
+  const request: InputOf<'POST', '/v1/projects/updates'> = {
     project,
     configuration,
     starts: startedServices(caller, configuration.services ?? []),
@@ -132,11 +134,7 @@ async function prepareUpdate(
     keep,
     maxHoldMs,
   };
-  const prepared = await context.admin.post<PreparedUpdate>(
-    '/v1/projects/updates',
-    request,
-    CHANGE_TIMEOUT_MS,
-  );
+  const prepared = await context.admin.post('/v1/projects/updates', request, CHANGE_TIMEOUT_MS);
   if ('skipped' in prepared) context.printError(`no snapshot needed: ${prepared.skipped}`);
   else await awaitSnapshot(context, project, prepared);
   const unprotected = servicesBeside(model, service);

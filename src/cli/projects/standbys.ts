@@ -1,5 +1,6 @@
 /** Shows for each project its standby, or why it has none. */
-import type { FailoversMessage, FailoverView } from '../../admin/messages.js';
+import type { FailoversMessage } from '../../services/failover/admin-routes.js';
+import type { FailoverView } from '../../services/failover/view.js';
 
 type Row = readonly string[];
 

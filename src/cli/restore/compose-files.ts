@@ -8,10 +8,10 @@
  */
 import { lstat, readdir, readFile, rename, rmdir, stat } from 'node:fs/promises';
 import path from 'node:path';
-import type { RestoredProject } from '../../admin/messages.js';
 import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import { few, forShell, plain, quote } from '../../lib/text.js';
+import type { RestoredProject } from '../../services/backups/restore/restore-requests.js';
 import { exitCodes, Failure } from '../command.js';
 import { DEFAULT_FILES, OVERRIDE_FILES } from '../projects/configuration.js';
 import { openDirectory, pathIn, wouldBeRealPath } from '../projects/project-files.js';

@@ -1,6 +1,6 @@
 /** Checks the arguments of `backup restore`, and turns them into a request. */
 import path from 'node:path';
-import type { RestoreRequest } from '../../admin/messages.js';
+import type { RestoreRequest } from '../../services/backups/restore/restore-requests.js';
 import { longFormOf } from '../command-line/declaration.js';
 import { type Call, exitCodes, Failure } from '../command.js';
 import type { FileChoices } from './compose-files.js';

@@ -1,15 +1,14 @@
 /** Runs `backup restore`. The plugin restores the volumes, and this command writes the files of projects. */
 import { randomUUID } from 'node:crypto';
+import type { InputOf } from '../../admin/contract.js';
+import { asList, asObject, asText } from '../../lib/json.js';
+import { few, plain } from '../../lib/text.js';
 import type {
-  BeginRestoreRequest,
-  BegunRestore,
   PlannedRestore,
   ProjectBackup,
   RestorePlan,
   RestoreRequest,
-} from '../../admin/messages.js';
-import { asList, asObject, asText } from '../../lib/json.js';
-import { few, plain } from '../../lib/text.js';
+} from '../../services/backups/restore/restore-requests.js';
 import { type CommandContext, exitCodes, type Output, type Run } from '../command.js';
 import { followOperation } from '../operations.js';
 import { count, size, span, table } from '../output/table.js';
@@ -18,7 +17,6 @@ import { confirmFiles } from './consent.js';
 import { prepareDirectory } from './directory.js';
 import { type RestoreOptions, requestOf } from './request.js';
 
-const PATH = '/v1/restores';
 /** The plugin has its own, shorter limits for a repository that does not answer. */
 const READ_TIMEOUT_MS = 30 * 60_000;
 /** A large volume over a slow line takes days. */
@@ -33,7 +31,7 @@ interface PlannedProject {
 /** Runs `backup restore`. */
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
-  const plan = await context.admin.post<RestorePlan>(`${PATH}/plan`, request, READ_TIMEOUT_MS);
+  const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options, call.options.all);
   if (call.options.dryRun) return restore.preview(projects);
@@ -71,11 +69,7 @@ class Restore {
     for (const one of projects) {
       try {
         const request = { repository, backup: one };
-        const backup = await this.#context.admin.post<ProjectBackup>(
-          `${PATH}/project`,
-          request,
-          READ_TIMEOUT_MS,
-        );
+        const backup = await this.#context.admin.post('/v1/restores/project', request, READ_TIMEOUT_MS);
         planned.push({ backup, files: await planProjectFiles(backup, choices) });
       } catch (reason) {
         if (!goesOn) throw reason;
@@ -114,8 +108,8 @@ class Restore {
   async #begin(planned: PlannedRestore): Promise<string> {
     if (planned.running !== undefined) return planned.running;
     if (planned.action === 'extract') await prepareDirectory(planned.target);
-    const body: BeginRestoreRequest = { request: this.#request, planned, queue: this.#queue };
-    const { operation, notes } = await this.#context.admin.post<BegunRestore>(PATH, body, READ_TIMEOUT_MS);
+    const body: InputOf<'POST', '/v1/restores'> = { request: this.#request, planned, queue: this.#queue };
+    const { operation, notes } = await this.#context.admin.post('/v1/restores', body, READ_TIMEOUT_MS);
     this.#notes.push(...notes);
     return operation;
   }

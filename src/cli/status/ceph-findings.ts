@@ -1,6 +1,6 @@
 /** Finds the problems of Ceph pools. */
-import type { CephPoolMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
+import type { CephPoolView } from '../../volumes/pools/ceph-pools.js';
 import { size } from '../output/table.js';
 import { type Documents, type Finding, wrong } from './finding.js';
 
@@ -43,12 +43,12 @@ export interface Space {
 }
 
 /** Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if none does. */
-export function spaceOf({ hosts }: CephPoolMessage): Space {
+export function spaceOf({ hosts }: CephPoolView): Space {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
   return { sizeBytes, freeBytes };
 }
 
-function* spaceFindings(pool: CephPoolMessage): Generator<Finding> {
+function* spaceFindings(pool: CephPoolView): Generator<Finding> {
   const { sizeBytes, freeBytes } = spaceOf(pool);
   if (sizeBytes - freeBytes <= NEARLY_FULL * sizeBytes) return;
   yield wrong(

@@ -1,5 +1,5 @@
 /** Containers of all hosts that wait for a volume, that the plugin does not start, or that have a dead device. */
-import type { ContainerProblemMessage } from '../../admin/messages.js';
+import type { ContainerProblem } from '../../cluster/state/records.js';
 import { namesOfNodes } from '../nodes.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
@@ -17,7 +17,7 @@ export function* waitingContainerFindings({ health, nodes: { nodes } }: Document
  * Reports one container, and skips kinds that only a newer plugin knows.
  * @param host null for this host
  */
-function* findingOf({ name, kind, cause }: ContainerProblemMessage, host: string | null): Generator<Finding> {
+function* findingOf({ name, kind, cause }: ContainerProblem, host: string | null): Generator<Finding> {
   const object = `container ${name}`;
   const where = host === null ? '' : `on host ${host}: `;
   const run = host === null ? 'run' : `run on host ${host}`;

@@ -1,10 +1,4 @@
 /** Asks the plugin for all that `status` and the dashboard draw their findings from. */
-import type {
-  EarlyDeletionsMessage,
-  FailoversMessage,
-  NotificationsMessage,
-  OperationsMessage,
-} from '../../admin/messages.js';
 import type { AdminClient } from '../clients.js';
 import type { Documents } from './finding.js';
 
@@ -20,21 +14,20 @@ export async function readDocuments(
   askedProjects = readProjectProblems(admin),
 ): Promise<Documents> {
   const [health, cluster, nodes, volumes, ceph, pools, projects] = await Promise.all([
-    admin.get<Documents['health']>('/v1/health'),
-    admin.get<Documents['cluster']>('/v1/cluster'),
-    admin.get<Documents['nodes']>('/v1/nodes'),
-    admin.get<Documents['volumes']>('/v1/volumes'),
+    admin.get('/v1/health'),
+    admin.get('/v1/cluster'),
+    admin.get('/v1/nodes'),
+    admin.get('/v1/volumes'),
     askedCeph,
-    admin.get<Documents['pools']>('/v1/pools/problems').catch(() => undefined),
+    admin.get('/v1/pools/problems').catch(() => undefined),
     askedProjects,
   ]);
-  const fromEtcd = async <Message>(path: string) =>
-    cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
+  const { usable } = cluster.etcd;
   const [earlyDeletions, failovers, operations, notifications] = await Promise.all([
-    admin.get<EarlyDeletionsMessage>('/v1/trash/early-deletions').catch(() => undefined),
-    admin.get<FailoversMessage>('/v1/failovers').catch(() => undefined),
-    fromEtcd<OperationsMessage>('/v1/operations'),
-    fromEtcd<NotificationsMessage>('/v1/notifications'),
+    admin.get('/v1/trash/early-deletions').catch(() => undefined),
+    admin.get('/v1/failovers').catch(() => undefined),
+    usable ? admin.get('/v1/operations').catch(() => undefined) : undefined,
+    usable ? admin.get('/v1/notifications').catch(() => undefined) : undefined,
   ]);
   return {
     health,
@@ -53,10 +46,10 @@ export async function readDocuments(
 
 /** Lets the plugin check the snapshots of its projects. Never rejects. */
 export function readProjectProblems(admin: AdminClient): Promise<Documents['projects']> {
-  return admin.get<Documents['projects']>('/v1/project-problems').catch(() => undefined);
+  return admin.get('/v1/project-problems').catch(() => undefined);
 }
 
 /** Lets each host ask Ceph, which can take 20 s. Never rejects. */
 export function readCeph(admin: AdminClient): Promise<Documents['ceph']> {
-  return admin.get<Documents['ceph']>('/v1/pools/ceph').catch(() => undefined);
+  return admin.get('/v1/pools/ceph').catch(() => undefined);
 }

@@ -1,5 +1,6 @@
 /** Finds problems of the etcd members: which are down, what that means for the cluster, and what the plugin does about it. */
-import type { FormationMessage, MemberMessage, NodeMessage } from '../../admin/messages.js';
+import type { FormationMessage, NodeMessage } from '../../admin/messages.js';
+import type { MemberReport } from '../../cluster/members/formation-view.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
@@ -13,10 +14,10 @@ import { isOnlyVoter, ownMemberFailure, remedyWithMajority } from './member-fail
 interface Analysis {
   readonly formation: FormationMessage;
   readonly documents: Documents;
-  readonly voters: readonly MemberMessage[];
+  readonly voters: readonly MemberReport[];
   /** The members that do not answer, except those that are starting. */
-  readonly down: readonly MemberMessage[];
-  readonly nameOf: (member: MemberMessage) => string;
+  readonly down: readonly MemberReport[];
+  readonly nameOf: (member: MemberReport) => string;
   /** The change that the manager is making; null if there is none. */
   readonly doing: string | null;
   /** True if another host can replace a member. */
@@ -32,7 +33,7 @@ function analyze(formation: FormationMessage, documents: Documents): Analysis {
     documents,
     voters: members.filter(({ role }) => role === 'voter'),
     down: members.filter(({ healthy, coming }) => !healthy && coming === null),
-    nameOf: ({ node, peerUrl }: MemberMessage) =>
+    nameOf: ({ node, peerUrl }: MemberReport) =>
       node === null ? `at ${new URL(peerUrl).hostname}` : nameOf(node),
     doing: doing === null || manager === null ? doing : `${doing} (by ${nameOf(manager)})`,
     hasSpare: nodes.some((node) => canRunEtcd(node) && !members.some((member) => member.node === node.id)),
@@ -173,7 +174,7 @@ function* memberFindings(analysis: Analysis): Generator<Finding> {
   if (!documents.cluster.etcd.usable) return;
   const doing = formation.doing === null ? '' : `; ${formation.doing}`;
   // The member of a removed host, and a failure of this host's member, have findings of their own.
-  const isReported = ({ node }: MemberMessage) =>
+  const isReported = ({ node }: MemberReport) =>
     node === null || (node === documents.cluster.node && ownMemberFailure(documents.cluster) !== null);
   for (const member of down.filter((one) => !isReported(one))) {
     const silent = member.unreachableSeconds === null ? '' : ` for ${span(member.unreachableSeconds)}`;
@@ -194,7 +195,7 @@ function* memberFindings(analysis: Analysis): Generator<Finding> {
       yield note(`host ${nameOf(member)}`, `its etcd member (${member.role}) has not started yet${doing}`);
 }
 
-function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberMessage): string {
+function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberReport): string {
   if (diskProblemOf(documents, member.node) !== undefined)
     return 'repair the disk of that host: its member then continues automatically';
   const isAlive = documents.nodes.nodes.some(({ id, state }) => id === member.node && state === 'alive');
@@ -208,10 +209,7 @@ function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberMess
   return isAlive ? remedy : `${remedy}. ${adviseOnSilentHost(nameOf(member), member.unreachableSeconds)}`;
 }
 
-function impactOf(
-  { formation, voters, down, doing, hasSpare }: Analysis,
-  { failure }: MemberMessage,
-): string {
+function impactOf({ formation, voters, down, doing, hasSpare }: Analysis, { failure }: MemberReport): string {
   const alive = voters.length - down.filter(({ role }) => role === 'voter').length;
   const tolerated = alive - majorityOf(voters.length);
   const next =

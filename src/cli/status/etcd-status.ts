@@ -1,11 +1,6 @@
 /** What `status` shows about etcd: one line while it is healthy, and its members while it is not. */
-import type {
-  ClusterMessage,
-  EtcdMessage,
-  FormationMessage,
-  HealthMessage,
-  MemberMessage,
-} from '../../admin/messages.js';
+import type { ClusterMessage, EtcdMessage, FormationMessage, HealthMessage } from '../../admin/messages.js';
+import type { MemberReport } from '../../cluster/members/formation-view.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { count, facts, size, span, table } from '../output/table.js';
 import type { Documents } from './finding.js';
@@ -101,7 +96,7 @@ function membersTable(formation: FormationMessage | undefined, nameOf: NameOf): 
   return table(['MEMBER ON', 'ROLE', 'STATE', 'BEHIND', 'SIZE', 'ETCD'], rows);
 }
 
-function memberState({ healthy, coming, unreachableSeconds }: MemberMessage): string {
+function memberState({ healthy, coming, unreachableSeconds }: MemberReport): string {
   if (healthy) return 'healthy';
   if (coming === 'not started') return 'starting';
   if (coming === 'unseen') return 'no answer yet';

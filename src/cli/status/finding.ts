@@ -1,17 +1,13 @@
 /** What `status` reads, and what it finds there. */
+import type { AnswerOf } from '../../admin/contract.js';
 import type {
-  CephPoolsMessage,
   ClusterMessage,
-  EarlyDeletionsMessage,
-  FailoversMessage,
   HealthMessage,
   NodesMessage,
-  NotificationsMessage,
   OperationsMessage,
-  PoolProblemsMessage,
-  ProjectProblemsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
+import type { FailoversMessage } from '../../services/failover/admin-routes.js';
 
 /** The answers of the plugin from which `status` draws its findings. */
 export interface Documents {
@@ -22,16 +18,16 @@ export interface Documents {
   /** Missing if the plugin only lists volumes. */
   readonly failovers?: FailoversMessage | undefined;
   /** Missing if the plugin only lists volumes. */
-  readonly earlyDeletions?: EarlyDeletionsMessage | undefined;
+  readonly earlyDeletions?: AnswerOf<'GET', '/v1/trash/early-deletions'> | undefined;
   /** Missing also if Docker does not answer. */
-  readonly projects?: ProjectProblemsMessage | undefined;
+  readonly projects?: AnswerOf<'GET', '/v1/project-problems'> | undefined;
   /** Missing if the plugin is older, or only lists volumes. */
-  readonly ceph?: CephPoolsMessage | undefined;
+  readonly ceph?: AnswerOf<'GET', '/v1/pools/ceph'> | undefined;
   /** Missing if the plugin only lists volumes. */
-  readonly pools?: PoolProblemsMessage | undefined;
+  readonly pools?: AnswerOf<'GET', '/v1/pools/problems'> | undefined;
   /** This and the next are missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
-  readonly notifications?: NotificationsMessage | undefined;
+  readonly notifications?: AnswerOf<'GET', '/v1/notifications'> | undefined;
 }
 
 /** A problem or a note, with its remedy. */

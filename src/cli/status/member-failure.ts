@@ -1,5 +1,6 @@
 /** What `status` and `doctor` say about an etcd member that cannot run. */
-import type { ClusterMessage, MemberFailure } from '../../admin/messages.js';
+import type { ClusterMessage } from '../../admin/messages.js';
+import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import { type Finding, wrong } from './finding.js';
 
 const RESTORE =

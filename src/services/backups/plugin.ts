@@ -1,7 +1,3 @@
-import { addBackupRunRoutes } from '../../admin/routes/backup-runs.js';
-import { addBackupWatchRoutes } from '../../admin/routes/backup-watch.js';
-import { addRepositoryRoutes } from '../../admin/routes/repositories.js';
-import { addRestoreRoutes } from '../../admin/routes/restores.js';
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { createRunInContainer } from '../../docker/container-commands.js';
@@ -11,6 +7,7 @@ import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { backupRunRoutes, backupWatchRoutes, repositoryRoutes, restoreRoutes } from './admin-routes.js';
 import { startMaking } from './making/build.js';
 import { backupMetrics, type BackupsHealth } from './metrics.js';
 import { createCatalog } from './repositories/catalog.js';
@@ -116,12 +113,12 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     return {
       api: { health: () => backupHealthOfAll(records) },
       kinds: [...making.kinds, ...restores.kinds, verifications.kind],
-      routes(app) {
-        addBackupRunRoutes(app, { ctx, service: making.service, state, repositories });
-        addRepositoryRoutes(app, { ctx, service: repositoryService, repositories, catalog });
-        addBackupWatchRoutes(app, { ctx, notifications, integrity, verifications });
-        addRestoreRoutes(app, { ctx, restores });
-      },
+      routes: [
+        ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
+        ...repositoryRoutes({ ctx, service: repositoryService, repositories, catalog }),
+        ...backupWatchRoutes({ ctx, notifications, integrity, verifications }),
+        ...restoreRoutes({ ctx, restores }),
+      ],
       schedules: [watch.schedules, making.schedules],
     };
   },

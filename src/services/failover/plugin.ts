@@ -1,5 +1,4 @@
 import { freemem } from 'node:os';
-import { addFailoverRoutes } from '../../admin/routes/projects.js';
 import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
 import { settingOf } from '../../config/config.js';
@@ -8,6 +7,7 @@ import { createStandbyEngine } from '../../docker/standby-engine.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
+import { failoverRoutes } from './admin-routes.js';
 import { ReceivedBundles } from './bundles.js';
 import { failoverMetrics } from './metrics.js';
 import type { ProtectionDeps } from './protection/deps.js';
@@ -76,9 +76,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
     });
     return {
       api: protection,
-      routes(app) {
-        addFailoverRoutes(app, () => ({ host: core.records.nodeName(node), failovers: protection.views() }));
-      },
+      routes: failoverRoutes(() => ({ host: core.records.nodeName(node), failovers: protection.views() })),
       problems: () => takeovers.problems(),
       onDockerEvent(item) {
         protection.hear(item);

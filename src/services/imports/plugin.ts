@@ -1,7 +1,7 @@
-import { addImportRoutes } from '../../admin/routes/imports.js';
 import { createProjectEngine } from '../../docker/project-engine.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { importRoutes } from './admin-routes.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';
 
@@ -24,9 +24,7 @@ export const plugin: ServicePlugin<null> = {
     return {
       api: null,
       kinds: [imports.kind],
-      routes(app) {
-        addImportRoutes(app, { ctx, imports });
-      },
+      routes: importRoutes({ ctx, imports }),
     };
   },
 };

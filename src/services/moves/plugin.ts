@@ -1,6 +1,6 @@
-import { addMoveRoutes } from '../../admin/routes/moves.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { moveRoutes } from './admin-routes.js';
 import { startMoves } from './build.js';
 import { createDrains } from './drain.js';
 import type { Moves } from './moves.js';
@@ -23,9 +23,7 @@ export const plugin: ServicePlugin<Moves> = {
     return {
       api: moves,
       kinds: [moves.kind, drains.kind],
-      routes(app) {
-        addMoveRoutes(app, { ctx, moves, drains });
-      },
+      routes: moveRoutes({ ctx, moves, drains }),
       tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.remains.tidy(limited) }],
     };
   },

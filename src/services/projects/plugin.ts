@@ -1,4 +1,3 @@
-import { addProjectRoutes } from '../../admin/routes/projects.js';
 import { EngineClient } from '../../cluster/docker-api/engine-client.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
@@ -8,6 +7,7 @@ import type { Core } from '../core.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { projectRoutes } from './admin-routes.js';
 import { ManifestFiles } from './manifest-files.js';
 import type { MoveDeps } from './move/plan.js';
 import { ProjectMoves } from './move/project-moves.js';
@@ -56,9 +56,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     return {
       api: { projects, sending: deps },
       kinds: [...projects.kinds, ...projectMoves.kinds],
-      routes(app) {
-        addProjectRoutes(app, { ctx, projects, projectMoves });
-      },
+      routes: projectRoutes({ ctx, projects, projectMoves }),
     };
   },
 };

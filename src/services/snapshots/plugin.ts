@@ -1,7 +1,7 @@
-import { addSnapshotRoutes } from '../../admin/routes/snapshots.js';
 import type { VolumeUsers } from '../../operations/volume-users.js';
 import type { CheckSchedule } from '../../volumes/requests/update.js';
 import type { ServicePlugin } from '../service.js';
+import { snapshotRoutes } from './admin-routes.js';
 import { buildSnapshots } from './build.js';
 import { snapshotMetrics } from './metrics.js';
 import type { Populator } from './populating/populator.js';
@@ -36,9 +36,7 @@ export const plugin: ServicePlugin<SnapshotsApi> = {
     return {
       api: { snapshots, privateSnapshots, rollbacks, summaries, populator, users, checkSchedule },
       kinds: [kind, ...undo.kinds],
-      routes(app) {
-        addSnapshotRoutes(app, { ctx, operations: core.operations, snapshots, rollbacks });
-      },
+      routes: snapshotRoutes({ ctx, operations: core.operations, snapshots, rollbacks }),
       schedules: [undo.schedules],
       tasks: [{ name: 'snapshots', pace: 'repairs', run: (limited) => summaries.check(limited) }],
     };

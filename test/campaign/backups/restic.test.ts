@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import type { RepositoryMessage } from '../../../src/admin/messages.js';
 import { type BackupIdentity, VOLUME_FILE } from '../../../src/services/backups/format.js';
+import type { RepositoryView } from '../../../src/services/backups/repositories/repository-service.js';
 import { buildRestic } from '../../../src/services/backups/restic/build.js';
 import { MOUNTER } from '../../../src/services/backups/restic/image.js';
 import type { BackupRequest, Repository, Restic } from '../../../src/services/backups/restic/restic.js';
@@ -103,7 +103,7 @@ afterAll(async () => {
 /** Adds a repository with the command, and returns a record for the same one. */
 async function add(name: string, place: RepositoryPlace): Promise<Repository> {
   const password = await addRepository(host, name, place);
-  const all = JSON.parse(await openebsOk(host, 'backup repo ls --format json')) as RepositoryMessage[];
+  const all = JSON.parse(await openebsOk(host, 'backup repo ls --format json')) as RepositoryView[];
   const { credentials, url } = place;
   const hostKeys = credentials.sshKey && (await host.shellOk(`ssh-keyscan -p 2222 ${host.address}`));
   return fakeRepository(name, {

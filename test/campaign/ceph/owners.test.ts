@@ -2,7 +2,7 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import type { TrashMessage } from '../../../src/admin/messages.js';
+import type { AnswerOf } from '../../../src/admin/contract.js';
 import { installCephClient } from '../../support/ceph-client.js';
 import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
@@ -95,7 +95,7 @@ it('a host that leaves and is purged takes no volume along, and its trash stays 
   await waitFor('the other host has taken the trash over', async () => {
     return !(await askAdmin(old, '/v1/records?prefix=/openebs/trash/')).includes(`"controller":"${node}"`);
   });
-  const { volumes } = await admin<TrashMessage>(old, 'GET', '/v1/trash');
+  const { volumes } = await admin<AnswerOf<'GET', '/v1/trash'>>(old, 'GET', '/v1/trash');
   expect(volumes.map(({ expiresAt }) => Math.round((Date.parse(expiresAt) - Date.now()) / DAY_MS))).toEqual([
     3,
   ]);

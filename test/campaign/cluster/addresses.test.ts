@@ -1,6 +1,6 @@
 /** Hosts whose IP address changes: a single host, and one of three. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NewTokenMessage } from '../../../src/admin/messages/cluster.js';
+import type { NewToken } from '../../../src/cluster/requests/tokens.js';
 import { waitFor } from '../../support/exec.js';
 import {
   admin,
@@ -63,7 +63,7 @@ test('a single host keeps its volumes after its address changes, and other hosts
   });
   await advertise(a, to);
   expect(await runOn(a, 'kept', 'cat /data/word')).toBe('before');
-  const { token } = await admin<NewTokenMessage>(a, 'POST', '/v1/cluster/tokens', { hosts: 5 });
+  const { token } = await admin<NewToken>(a, 'POST', '/v1/cluster/tokens', { hosts: 5 });
   await joinCluster(b, token);
   await joinCluster(c, token);
   await waitForVoters(a, 3);

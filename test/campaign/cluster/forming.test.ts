@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { StateBackupsMessage } from '../../../src/admin/messages/cluster.js';
+import type { AnswerOf } from '../../../src/admin/contract.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -166,7 +166,11 @@ test('after a spare host restores a backup, the hosts that were powered off join
   const isVoter = (host: LabHost) => runsOneOf(host, members);
   const spare = hosts.find((host) => !isVoter(host))!;
   const voters = hosts.filter(isVoter);
-  const { backups } = await admin<StateBackupsMessage>(spare, 'POST', '/v1/cluster/state-backups');
+  const { backups } = await admin<AnswerOf<'GET', '/v1/cluster/state-backups'>>(
+    spare,
+    'POST',
+    '/v1/cluster/state-backups',
+  );
   const id = (await clusterOf(spare)).id!;
   await Promise.all(voters.map((host) => host.powerOff()));
   await waitForFormation(spare, 'etcd does not answer', (_seen, { etcd }) => !etcd.usable);
@@ -187,7 +191,11 @@ test('after a spare host restores a backup, the hosts that were powered off join
 test('restoring a backup restores the volumes that were recorded in it', async () => {
   const { members } = await waitForVoters(a, 3);
   const voter = hosts.find((host) => runsOneOf(host, members))!;
-  const { backups } = await admin<StateBackupsMessage>(voter, 'POST', '/v1/cluster/state-backups');
+  const { backups } = await admin<AnswerOf<'GET', '/v1/cluster/state-backups'>>(
+    voter,
+    'POST',
+    '/v1/cluster/state-backups',
+  );
   const { file } = backups[0]!;
   await createVolume(voter, 'later', { size: '200M' });
   const id = (await clusterOf(voter)).id!;

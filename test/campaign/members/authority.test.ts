@@ -1,6 +1,6 @@
 /** Rotates the certificate authority of three hosts while a container and a client of etcd write. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { AuthorityMessage } from '../../../src/admin/messages.js';
+import type { AuthorityView } from '../../../src/cluster/requests/authority.js';
 import { openebs, withCli } from '../../support/cli.js';
 import { waitFor } from '../../support/exec.js';
 import {
@@ -34,7 +34,7 @@ beforeAll(async () => {
 
 afterAll(() => closeAll(hosts));
 
-const authorityOf = (host: LabHost) => admin<AuthorityMessage>(host, 'GET', '/v1/cluster/ca');
+const authorityOf = (host: LabHost) => admin<AuthorityView>(host, 'GET', '/v1/cluster/ca');
 const authorities = async () =>
   (await Promise.all(hosts.map(authorityOf))).map(({ fingerprint }) => fingerprint);
 

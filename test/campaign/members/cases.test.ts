@@ -5,7 +5,8 @@
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { FormationMessage, NewTokenMessage } from '../../../src/admin/messages/cluster.js';
+import type { FormationMessage } from '../../../src/admin/messages/cluster.js';
+import type { NewToken } from '../../../src/cluster/requests/tokens.js';
 import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import {
   admin,
@@ -162,7 +163,7 @@ test('case 4: a host does not start etcd with data that was copied from another 
   await expect(admin(copy, 'POST', '/v1/cluster/leave', {})).rejects.toThrow(/there is nothing to leave/);
   expect(await copy.ok('inspect', '--format', '{{.State.Running}}', 'bystander')).toBe('true');
   // A host that uses the address of another host cannot reach that host. So the token names a third host.
-  const other = await admin<NewTokenMessage>(voters[1]!, 'POST', '/v1/cluster/tokens', { hosts: 5 });
+  const other = await admin<NewToken>(voters[1]!, 'POST', '/v1/cluster/tokens', { hosts: 5 });
   const joinAsOriginal = () =>
     admin(copy, 'POST', '/v1/cluster/join', { token: other.token, advertise: original.address });
   await expect(joinAsOriginal()).rejects.toThrow(/is not an address of this host/);

@@ -3,7 +3,7 @@
  */
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { MemberMessage } from '../../../src/admin/messages.js';
+import type { MemberReport } from '../../../src/cluster/members/formation-view.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import {
   admin,
@@ -65,7 +65,7 @@ afterAll(async () => {
 });
 
 const endpoints = () => voters.map(({ address }) => `https://${address}:23790`);
-const voterIds = (members: readonly MemberMessage[]) =>
+const voterIds = (members: readonly MemberReport[]) =>
   members
     .filter(({ role }) => role === 'voter')
     .map(({ id }) => id)

@@ -2,7 +2,7 @@
 import { existsSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import type { ProjectSnapshotView } from '../../../src/admin/messages.js';
+import type { ProjectSnapshotView } from '../../../src/services/projects/project-requests.js';
 import { cliFolder, withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';

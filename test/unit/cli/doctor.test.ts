@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { HealthMessage, NeighbourMessage } from '../../../src/admin/messages.js';
+import type { HealthMessage } from '../../../src/admin/messages.js';
+import { adminClientOf } from '../../../src/cli/clients.js';
 import { Failure } from '../../../src/cli/command.js';
+import type { NeighbourReport } from '../../../src/cluster/neighbours.js';
 import { type Check, skip } from '../../../src/lib/host-checks/check.js';
 import { judgeLatency, judgeSpace } from '../../../src/cli/doctor/disk.js';
 import { textOf } from '../../../src/cli/doctor/doctor.js';
@@ -280,7 +282,7 @@ describe('the checks of the other hosts', () => {
     alive: true,
     ports: answering,
     clock,
-  } satisfies NeighbourMessage;
+  } satisfies NeighbourReport;
   const silent = 'no answer within 3 s';
   const closed = (...ports: number[]) => ({
     ports: answering.map((one) => (ports.includes(one.port) ? { ...one, problem: silent } : one)),
@@ -352,7 +354,7 @@ describe('the checks of the other hosts', () => {
 it('the check of the etcd member names the cause, and fails if etcd has stopped with it', async () => {
   const check = (usable: boolean, failure: object | null) => {
     const cluster = { etcd: { usable, endpoints: [] }, formation: { advertise: null, failure } };
-    return checkMember({ get: <Message>() => Promise.resolve(cluster as Message) });
+    return checkMember(adminClientOf(() => Promise.resolve(cluster)));
   };
   const damaged = { cause: 'its data is damaged', isDamaged: true };
   expect(await check(true, null)).toEqual([]);

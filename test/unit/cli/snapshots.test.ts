@@ -1,16 +1,16 @@
 /** What `snapshot create` says and asks before it begins, and how the other commands treat failures. */
 import { expect, it } from 'vitest';
-import type { SnapshotCostMessage } from '../../../src/admin/messages.js';
-import type { AdminClient } from '../../../src/cli/clients.js';
+import { adminClientOf } from '../../../src/cli/clients.js';
 import { type CommandContext, exitCodes, Failure } from '../../../src/cli/command.js';
 import { createSnapshot, listSnapshots, removeSnapshots } from '../../../src/cli/snapshots.js';
+import type { SnapshotCost } from '../../../src/dataplane/pools/snapshots.js';
 import { stub } from '../../support/stub.js';
 
 const GIB = 2 ** 30;
 const snapshot = { volume: 'db', name: 'first', operation: 'op', createdAt: '2026-01-01T00:00:00Z' };
 
 /** A plugin whose snapshot has this cost. `typed` is the user's answer; without it, there is no terminal. */
-function setUp(cost: Partial<SnapshotCostMessage>, typed?: string) {
+function setUp(cost: Partial<SnapshotCost>, typed?: string) {
   const printed: string[] = [];
   const posted: object[] = [];
   const operation = { id: 'op', step: 'taking the snapshot', ending: null, error: '' };
@@ -18,7 +18,7 @@ function setUp(cost: Partial<SnapshotCostMessage>, typed?: string) {
     { state: 'running', progress: { doneBytes: GIB, totalBytes: 4 * GIB } },
     { state: 'succeeded', progress: null },
   ];
-  const answers: Record<string, (volume?: string) => unknown> = {
+  const answers: Record<string, (volume: unknown) => unknown> = {
     '/v1/snapshots/cost': () => ({ isInstant: false, copyBytes: 4 * GIB, holdMs: 0, ...cost }),
     '/v1/operations': () => ({ operations: [{ ...operation, ...states.shift() }] }),
     '/v1/volumes': () => ({ volumes: ['far', 'db'].map((name) => ({ name, status: { snapshots: 1 } })) }),
@@ -27,13 +27,10 @@ function setUp(cost: Partial<SnapshotCostMessage>, typed?: string) {
       return { snapshots: [snapshot] };
     },
   };
-  // The casts: each path has its own type of message.
-  const admin = stub<AdminClient>({
-    get: (path, query) => Promise.resolve().then(() => answers[path]!(query?.['volume']) as never),
-    post(_path, body) {
-      posted.push(body);
-      return Promise.resolve({ id: 'op' } as never);
-    },
+  const admin = adminClientOf(({ method, path, input }) => {
+    if (method === 'GET') return Promise.resolve(input['volume']).then(answers[path]);
+    posted.push(input);
+    return Promise.resolve({ id: 'op' });
   });
   const context = stub<CommandContext>({
     admin,

@@ -1,13 +1,13 @@
 /** What `docker openebs` does for a user who is not root. */
 import { expect, it } from 'vitest';
-import { readOnlyRoutes } from '../../../src/admin/read-only.js';
-import type { AdminClient } from '../../../src/cli/clients.js';
+import { type AdminClient, adminClientOf } from '../../../src/cli/clients.js';
 import { isReadOnlyCall } from '../../../src/cli/command-line/declaration.js';
 import { parseCommandLine } from '../../../src/cli/command-line/parser.js';
 import type { CommandContext } from '../../../src/cli/command.js';
 import { commands } from '../../../src/cli/commands/all.js';
 import { runProgram } from '../../../src/cli/run.js';
 import { formatToken } from '../../../src/cluster/join/token-text.js';
+import { findAllRoutes } from '../../support/admin-routes.js';
 import { stub } from '../../support/stub.js';
 
 async function runAsUser(args: readonly string[], env = {}): Promise<string> {
@@ -50,14 +50,16 @@ it('does not suggest sudo if docker uses another host, because sudo would act on
 function recorder(sent: string[]): AdminClient {
   const known = { volumes: [{ name: 'db', status: {} }], etcd: { usable: true } };
   const answer = new Proxy(known, { get: (_, name): unknown => Reflect.get(known, name) ?? [] });
-  const send = (method: string) => (path: string) => {
+  return adminClientOf(({ method, path }) => {
     sent.push(`${method} ${path}`);
-    return Promise.resolve(answer as never);
-  };
-  return { get: send('GET'), post: send('POST'), remove: send('DELETE') };
+    return Promise.resolve(answer);
+  });
 }
 
-const isRefused = (request: string) => !readOnlyRoutes.has(request.replace(/^GET /, ''));
+const readOnlyRequests = (await findAllRoutes())
+  .filter(({ route }) => route.isReadOnly)
+  .map(({ route }) => `${route.method} ${route.path}`);
+const isRefused = (request: string) => !readOnlyRequests.includes(request);
 
 // `doctor` would examine this machine, and `completion` sends nothing.
 it.each(commands.filter(({ name, isReadOnly }) => isReadOnly && !['doctor', 'completion'].includes(name)))(

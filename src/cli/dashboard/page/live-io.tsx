@@ -2,12 +2,12 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import type { IoMessage } from '../../../admin/messages.js';
+import type { AnswerOf } from '../../../admin/contract.js';
 import { size } from '../../output/table.js';
 import { pathOf, usePolled } from './client.js';
 import { Problem } from './parts.js';
 
-type Sample = NonNullable<IoMessage['sample']>;
+type Sample = NonNullable<AnswerOf<'GET', '/v1/io'>['sample']>;
 type Counter = 'reads' | 'writes' | 'readBytes' | 'writtenBytes';
 
 /** The growth of each counter in a second. */
@@ -23,7 +23,7 @@ const [READ, WRITE, TEXT, GRID] = ['#3b82f6', '#d97706', '#7d8796', '#8882'];
 
 /** Shows the current rates and their plot. */
 export function LiveIo({ volume }: { volume: string }): VNode {
-  const { value, error } = usePolled<IoMessage>(pathOf('io', { volume }), EVERY_MS);
+  const { value, error } = usePolled<AnswerOf<'GET', '/v1/io'>>(pathOf('io', { volume }), EVERY_MS);
   const rates = useRates(value?.sample ?? null);
   const now = rates.at(-1);
   if (error !== undefined) return <Problem text={error} />;

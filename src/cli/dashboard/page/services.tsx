@@ -1,6 +1,7 @@
 /** What the registrators of all hosts have registered. */
 import type { VNode } from 'preact';
-import type { RouteMessage, ServiceMessage, ServicesMessage } from '../../../admin/messages.js';
+import type { AnswerOf } from '../../../admin/contract.js';
+import type { ListedRoute, ListedService } from '../../../registrator/listing.js';
 import { pathOf, usePolled } from './client.js';
 import { Badge, Problem, Section } from './parts.js';
 import { type Column, Table } from './table.js';
@@ -11,16 +12,16 @@ const NO_SERVICES =
 const NO_ROUTES =
   'There are no routes. They need the policy traefik, and containers with labels for Traefik.';
 
-const serviceColumns: readonly Column<ServiceMessage>[] = [
+const serviceColumns: readonly Column<ListedService>[] = [
   { title: 'Service', value: ({ name }) => name },
   { title: 'Address', value: ({ endpoint }) => endpoint },
   { title: 'ID', value: ({ id }) => id },
   { title: 'Tags', value: ({ tags }) => tags.join(', ') },
 ];
 
-const stateOf = ({ isServing }: RouteMessage) => (isServing ? 'serving' : 'not serving');
+const stateOf = ({ isServing }: ListedRoute) => (isServing ? 'serving' : 'not serving');
 
-const routeColumns: readonly Column<RouteMessage>[] = [
+const routeColumns: readonly Column<ListedRoute>[] = [
   { title: 'Router', value: ({ name }) => name },
   { title: 'Rule', value: ({ rule }) => rule, show: ({ rule }) => <code>{rule}</code> },
   { title: 'Container', value: ({ container }) => container },
@@ -34,7 +35,7 @@ const routeColumns: readonly Column<RouteMessage>[] = [
 
 /** Shows the view. */
 export function Services(): VNode {
-  const { value, error } = usePolled<ServicesMessage>(pathOf('services'), EVERY_MS);
+  const { value, error } = usePolled<AnswerOf<'GET', '/v1/services'>>(pathOf('services'), EVERY_MS);
   return (
     <>
       <h1>Services</h1>

@@ -1,8 +1,8 @@
 /** The tables of the volumes and of the trash. */
 import type { VNode } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { DeletedVolumeMessage } from '../../../admin/messages.js';
 import { few } from '../../../lib/text.js';
+import type { DeletedVolumeView } from '../../../volumes/trash/deleted-volumes.js';
 import { size, span } from '../../output/table.js';
 import type { VolumeRow } from '../messages.js';
 import { RestoreButton } from './actions.js';
@@ -68,7 +68,7 @@ const volumeColumns: readonly Column<VolumeRow>[] = [
   { title: 'Last backup', value: ({ status }) => timeOf(status.lastBackupAt), show: LastBackup },
 ];
 
-const trashColumns: readonly Column<DeletedVolumeMessage>[] = [
+const trashColumns: readonly Column<DeletedVolumeView>[] = [
   { title: 'Volume', value: ({ name }) => name },
   { title: 'On disk', value: (one) => one.allocatedBytes, show: (one) => size(one.allocatedBytes) },
   { title: 'Data on', value: placeOf },

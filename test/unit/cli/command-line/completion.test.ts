@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
+import { adminClientOf } from '../../../../src/cli/clients.js';
 import { scripts } from '../../../../src/cli/command-line/completion-scripts.js';
 import { complete, socketOf } from '../../../../src/cli/command-line/completion.js';
 
@@ -10,7 +11,7 @@ const answers: Readonly<Record<string, unknown>> = {
   '/v1/cluster/tokens': { tokens: [{ id: 't1' }, { id: 't2' }] },
   '/v1/cluster/state-backups': { backups: [{ file: '/b/1' }] },
 };
-const admin = { get: <Message>(path: string) => Promise.resolve(answers[path] as Message) };
+const admin = adminClientOf(({ path }) => Promise.resolve(answers[path]));
 const silent = { get: () => Promise.reject(new Error('no answer')) };
 
 async function texts(

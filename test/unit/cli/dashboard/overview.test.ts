@@ -1,14 +1,14 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { RepositoryMessage } from '../../../../src/admin/messages.js';
 import { fallbackOf } from '../../../../src/cli/dashboard/overview.js';
 import { keepRecent } from '../../../../src/cli/dashboard/shared-calls.js';
+import type { RepositoryView } from '../../../../src/services/backups/repositories/repository-service.js';
 import { stub } from '../../../support/stub.js';
 
 const repositories = [
-  stub<RepositoryMessage>({ name: 'cloud', kind: 's3', url: 's3:https://web10/web1' }),
-  stub<RepositoryMessage>({ name: 'minio', kind: 's3', url: 's3:http://WEB1.lan:9000/all' }),
-  stub<RepositoryMessage>({ name: 'box', kind: 'sftp', url: 'sftp:me@10.0.0.1:/srv' }),
-  stub<RepositoryMessage>({ name: 'usb', kind: 'directory', url: '/mnt' }),
+  stub<RepositoryView>({ name: 'cloud', kind: 's3', url: 's3:https://web10/web1' }),
+  stub<RepositoryView>({ name: 'minio', kind: 's3', url: 's3:http://WEB1.lan:9000/all' }),
+  stub<RepositoryView>({ name: 'box', kind: 'sftp', url: 'sftp:me@10.0.0.1:/srv' }),
+  stub<RepositoryView>({ name: 'usb', kind: 'directory', url: '/mnt' }),
 ];
 const saved = { lastBackupAt: '2026-01-01T00:00:00Z', lastBackupIn: 'cloud' };
 

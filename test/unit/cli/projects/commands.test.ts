@@ -1,9 +1,9 @@
 /** What `project rollback` and `project ls` print. */
 import { expect, it } from 'vitest';
-import type { BegunRollback, ListedSnapshot } from '../../../../src/admin/messages.js';
-import type { AdminClient } from '../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../src/cli/clients.js';
 import type { CommandContext } from '../../../../src/cli/command.js';
 import { listProjects, rollBackProject } from '../../../../src/cli/projects/commands.js';
+import type { BegunRollback, ListedSnapshot } from '../../../../src/services/projects/project-requests.js';
 import { stub } from '../../../support/stub.js';
 
 const good: ListedSnapshot = {
@@ -47,18 +47,17 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
   const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
   const answers: Record<string, unknown> = {
     '/v1/projects': { projects: [project] },
-    '/v1/projects/shop': project,
+    '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
     '/v1/operations': { operations: [operation] },
     '/v1/failovers': { host: 'a', failovers: [] },
   };
-  const answer = (path: string) => {
+  const admin = adminClientOf(({ path }) => {
     if (path === '/v1/projects/restored-files') operation.state = 'succeeded';
-    // The cast: each path has its own type of message.
-    return Promise.resolve(answers[path] as never);
-  };
+    return Promise.resolve(answers[path]);
+  });
   return stub<CommandContext>({
-    admin: stub<AdminClient>({ get: answer, post: answer }),
+    admin,
     printError: () => undefined,
   });
 }

@@ -2,12 +2,12 @@ import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import type { RestoredProject } from '../../../../src/admin/messages.js';
 import {
   type FileChoices,
   planProjectFiles,
   writeProjectFiles,
 } from '../../../../src/cli/restore/compose-files.js';
+import type { RestoredProject } from '../../../../src/services/backups/restore/restore-requests.js';
 
 let root: string;
 const at = (name: string) => join(root, name);

@@ -1,13 +1,14 @@
 import { expect, it } from 'vitest';
-import type { ContainerProblemMessage, NodeMessage } from '../../../../src/admin/messages.js';
+import type { NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
+import type { ContainerProblem } from '../../../../src/cluster/state/records.js';
 import { aliveNode } from '../../../support/messages.js';
 
 function node(id: string, more: Partial<NodeMessage>): NodeMessage {
   return aliveNode(id, `host-${id}`, more);
 }
 
-function findings(here: readonly ContainerProblemMessage[], there: Partial<NodeMessage> = {}): string[] {
+function findings(here: readonly ContainerProblem[], there: Partial<NodeMessage> = {}): string[] {
   const etcd = { own: true, endpoints: [], usable: true, problem: null, answerMs: 3 };
   return findingsOf({
     health: { version: '0.1.0', node: 'a', cluster: 'c', healthy: true, problems: {}, containers: here },

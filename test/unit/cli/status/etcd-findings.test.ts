@@ -1,13 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import type {
-  FormationMessage,
-  HealthMessage,
-  MemberMessage,
-  NodeMessage,
-} from '../../../../src/admin/messages.js';
+import type { FormationMessage, HealthMessage, NodeMessage } from '../../../../src/admin/messages.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
+import type { MemberReport } from '../../../../src/cluster/members/formation-view.js';
 import { aliveNode } from '../../../support/messages.js';
 
 const health: HealthMessage = {
@@ -22,7 +18,7 @@ function node(name: string, more: Partial<NodeMessage> = {}): NodeMessage {
   return aliveNode(`ID-${name}`, name, { self: name === 'a', ...more });
 }
 
-function member(name: string, more: Partial<MemberMessage> = {}): MemberMessage {
+function member(name: string, more: Partial<MemberReport> = {}): MemberReport {
   return {
     id: `m${name}`,
     node: `ID-${name}`,

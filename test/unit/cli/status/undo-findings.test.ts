@@ -48,7 +48,7 @@ it('reports an interrupted rollback once, as a problem, and an unusable snapshot
     { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
   ] as const;
   const operations = [rollback('shop', 'failed', 'the files are not restored')];
-  expect(findings({ projects: { problems }, operations: { operations } })).toEqual([
+  expect(findings({ projects: { problems: [...problems] }, operations: { operations } })).toEqual([
     'wrong project shop: its rollback was interrupted',
     'note project wiki: its snapshot cannot be used',
   ]);

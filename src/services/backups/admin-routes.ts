@@ -1,0 +1,215 @@
+/** The routes for repositories, and for making, verifying and restoring backups. */
+import { z } from 'zod';
+import { get, post, remove } from '../../admin/route.js';
+import { repositoryAccessShape } from '../../cluster/state/repository-record.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { notificationKinds } from '../../lib/notification-kinds.js';
+import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
+import { type Backup, backupShape } from './format.js';
+import type { BackupService } from './making/backup-service.js';
+import type { Catalog } from './repositories/catalog.js';
+import type { Integrity } from './repositories/integrity.js';
+import { chooseRepository, type Repositories } from './repositories/repositories.js';
+import type { RepositoryService } from './repositories/repository-service.js';
+import { beginRequestShape, type RestoreRequests, restoreRequestShape } from './restore/restore-requests.js';
+import type { Notifications } from './watch/notifications.js';
+import type { Verifications } from './watch/verification.js';
+
+declare module '../../admin/contract.js' {
+  interface RouteGroups {
+    readonly repositories: typeof repositoryRoutes;
+    readonly backupRuns: typeof backupRunRoutes;
+    readonly backupWatch: typeof backupWatchRoutes;
+    readonly restores: typeof restoreRoutes;
+  }
+}
+
+export interface RepositoryRouteDeps {
+  /** Lives as long as the process, so a change goes on after its caller has disconnected. */
+  readonly ctx: Ctx;
+  readonly service: RepositoryService;
+  readonly repositories: Repositories;
+  readonly catalog: Catalog;
+}
+
+/** A backup, with the name of its repository. */
+export interface BackupMessage extends Backup {
+  readonly repository: string;
+  /** It does not expire, because its volume has shrunk sharply. */
+  readonly isKept: boolean;
+}
+
+export interface BackupsMessage {
+  /** The oldest is first. */
+  readonly backups: readonly BackupMessage[];
+  /** Why repositories could not be read. */
+  readonly problems: readonly string[];
+}
+
+const repositoryName = z.string().min(1).max(255);
+
+export function repositoryRoutes(deps: RepositoryRouteDeps) {
+  const { ctx, service } = deps;
+  return [
+    get('/v1/repositories', {
+      // The URL of a repository cannot contain a password.
+      isReadOnly: true,
+      handle: async () => ({ repositories: await service.list(ctx) }),
+    }),
+    post('/v1/repositories', {
+      input: z.strictObject({ ...repositoryAccessShape.shape, name: repositoryName, creates: z.boolean() }),
+      // Null if there is no repository at the URL, and the request has not asked to create one.
+      handle: async ({ creates, ...access }) => ({ repository: await service.add(ctx, access, creates) }),
+    }),
+    post('/v1/repositories/update', {
+      input: z.strictObject({
+        ...repositoryAccessShape.partial().shape,
+        name: repositoryName,
+        makesDefault: z.boolean(),
+      }),
+      handle: ({ name, makesDefault, ...changes }) => service.update(ctx, name, changes, makesDefault),
+    }),
+    post('/v1/repositories/remove', {
+      input: z.strictObject({ name: repositoryName, isForced: z.boolean() }),
+      handle: ({ name, isForced }) => service.remove(ctx, name, isForced),
+    }),
+    get('/v1/repositories/backups', {
+      isReadOnly: true,
+      input: z.strictObject({ repository: z.string().optional() }),
+      handle: ({ repository }) => listBackups(deps, repository),
+    }),
+  ];
+}
+
+/** One repository that cannot be read does not hide the backups in the others. */
+async function listBackups(deps: RepositoryRouteDeps, name: string | undefined): Promise<BackupsMessage> {
+  const { catalog, ctx } = deps;
+  const all = await deps.repositories.list(ctx);
+  const chosen = name === undefined && all.length > 0 ? all : [chooseRepository(all, name)];
+  const problems: string[] = [];
+  const kept = deps.service.keptBackups();
+  const lists = chosen.map(async (repository): Promise<BackupMessage[]> => {
+    try {
+      return (await catalog.list(ctx, repository)).map((backup) => ({
+        ...backup,
+        repository: repository.name,
+        isKept: kept.has(backup.id.slice(0, 8)),
+      }));
+    } catch (reason) {
+      problems.push(AppError.from(reason).message);
+      return [];
+    }
+  });
+  const backups = (await Promise.all(lists)).flat();
+  return {
+    backups: backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time)),
+    problems,
+  };
+}
+
+export interface BackupRunRouteDeps extends DefaultsDeps {
+  readonly ctx: Ctx;
+  readonly service: BackupService;
+}
+
+const newBackup = z.strictObject({
+  type: z.enum(['volume', 'project']),
+  name: z.string(),
+  repository: z.string().optional(),
+  maxHoldMs: z.number().nonnegative().optional(),
+  allowsMissingFiles: z.boolean().optional(),
+});
+
+export function backupRunRoutes(deps: BackupRunRouteDeps) {
+  const { ctx, service } = deps;
+  return [
+    post('/v1/backup-runs/cost', {
+      input: newBackup,
+      // Null if that backup runs already.
+      handle: async (request) => ({ cost: await service.estimate(ctx, request) }),
+    }),
+    post('/v1/backup-runs', {
+      input: newBackup,
+      handle: async (request) => ({ id: (await service.begin(ctx, request)).id }),
+    }),
+    post('/v1/backup-runs/release', {
+      input: z.strictObject({ volume: z.string(), isForGood: z.boolean() }),
+      handle: ({ volume, isForGood }) => service.release(ctx, volume, isForGood),
+    }),
+    get('/v1/backup-runs/:id', {
+      input: z.strictObject({ id: z.string() }),
+      handle: ({ id }) => service.resultOf(ctx, id),
+    }),
+    get('/v1/backup-default', {
+      isReadOnly: true,
+      handle: async () => ({ options: await readBackupDefault(ctx, deps) }),
+    }),
+    // Changes only the options that the request names.
+    post('/v1/backup-default', {
+      input: z.strictObject({ options: z.record(z.string(), z.string()) }),
+      handle: async ({ options }) => ({ options: await changeBackupDefault(ctx, deps, options) }),
+    }),
+  ];
+}
+
+export interface BackupWatchRouteDeps {
+  readonly ctx: Ctx;
+  readonly notifications: Pick<Notifications, 'list' | 'set' | 'remove'>;
+  readonly integrity: Pick<Integrity, 'repair'>;
+  readonly verifications: Pick<Verifications, 'begin'>;
+}
+
+export function backupWatchRoutes({ ctx, integrity, notifications, verifications }: BackupWatchRouteDeps) {
+  return [
+    post('/v1/verifications', {
+      input: z.strictObject({
+        volume: z.string(),
+        node: z.string().optional(),
+        pool: z.string().optional(),
+        readsAll: z.boolean(),
+      }),
+      handle: async (request) => ({ id: (await verifications.begin(ctx, request)).id }),
+    }),
+    post('/v1/repositories/repair', {
+      input: z.strictObject({ name: z.string().min(1), removal: z.enum(['none', 'replaced', 'all']) }),
+      handle: ({ name, removal }) => integrity.repair(ctx, name, removal),
+    }),
+    get('/v1/notifications', {
+      // The server of each URL, without its path and login.
+      isReadOnly: true,
+      handle: async () => ({ notifications: await notifications.list(ctx) }),
+    }),
+    post('/v1/notifications', {
+      input: z.strictObject({
+        kind: z.enum(notificationKinds),
+        url: z.string().max(2000),
+        isForFailuresOnly: z.boolean(),
+      }),
+      handle: (request) => notifications.set(ctx, request),
+    }),
+    remove('/v1/notifications/:kind', {
+      input: z.strictObject({ kind: z.string() }),
+      handle: ({ kind }) => notifications.remove(ctx, kind),
+    }),
+  ];
+}
+
+export interface RestoreRouteDeps {
+  readonly ctx: Ctx;
+  readonly restores: RestoreRequests;
+}
+
+export function restoreRoutes({ ctx, restores }: RestoreRouteDeps) {
+  return [
+    post('/v1/restores/plan', {
+      input: restoreRequestShape,
+      handle: (request) => restores.plan(ctx, request),
+    }),
+    post('/v1/restores/project', {
+      input: z.strictObject({ repository: z.string(), backup: backupShape }),
+      handle: ({ repository, backup }) => restores.readProject(ctx, repository, backup),
+    }),
+    post('/v1/restores', { input: beginRequestShape, handle: (request) => restores.begin(ctx, request) }),
+  ];
+}
