@@ -11,14 +11,14 @@ import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import { stub } from '../support/stub.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
-import { FakeProjectEngine } from './project-engine.js';
+import { MemoryEngine } from './memory-engine.js';
 import type { PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
 
 export const directoryOf = (volume: string): string => `/docker/volumes/${volume}/_data`;
 
 /** Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has cannot be removed. */
-export class LocalVolumesEngine extends FakeProjectEngine implements DirectoryWorld {
+export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   readonly directories = new Map<string, string>();
   readonly identities = new Map<string, string>();
   readonly mounts = new Map<string, string[]>();

@@ -16,7 +16,7 @@ import type { OperationRecord } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { ShortageError } from '../../src/volumes/space/snapshot-space.js';
 import { stub } from '../support/stub.js';
-import { FakeProjectEngine } from './project-engine.js';
+import { MemoryEngine } from './memory-engine.js';
 import {
   createVolumeHost,
   ctx,
@@ -78,7 +78,7 @@ interface FakeSnapshot {
 
 export class ProjectHost {
   readonly host: VolumeHost;
-  readonly engine = new FakeProjectEngine();
+  readonly engine = new MemoryEngine();
   /** By the name of the volume. */
   contents = new Map<string, string>();
   snapshots = new Map<string, FakeSnapshot[]>();

@@ -12,7 +12,7 @@ import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
@@ -23,7 +23,7 @@ const SPEC = { Image: 'image', Labels: { 'openebs.failover': 'true' } };
 const DEAD = new AppError('unavailable', 'the disk fails');
 
 async function openHost() {
-  const [state, engine, stopping] = [createMemoryState(), new FakeProjectEngine(), new AbortController()];
+  const [state, engine, stopping] = [createMemoryState(), new MemoryEngine(), new AbortController()];
   const directory = mkdtempSync(join(tmpdir(), 'protection-'));
   const file = join(directory, 'cache.json');
   const cache = await openRecordCache({ state, prefixes: [keys.failovers], file, log: ctx.log });
@@ -78,7 +78,7 @@ async function openHost() {
   return { checkTwice, engine, protection, record, repairDisk, testDisks, now: () => failovers.get(NAME) };
 }
 
-it.each<[string, (engine: FakeProjectEngine) => unknown, object | null]>([
+it.each<[string, (engine: MemoryEngine) => unknown, object | null]>([
   ['has ended', (engine) => engine.stop(ctx, 'web'), { running: [] }],
   ['is gone', (engine) => engine.containers.delete('web'), null],
 ])('records that the container %s only when the disk works', async (_, harm, expected) => {

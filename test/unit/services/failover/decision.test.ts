@@ -7,7 +7,7 @@ import type { TakeoverDeps } from '../../../../src/services/failover/takeover/de
 import { type FailoverRecord, failoverRecord } from '../../../../src/cluster/state/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { BareHost, volumeIs, type Writes } from '../../../fakes/bare-host.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
@@ -40,7 +40,7 @@ beforeEach(async () => {
 /** Returns true if this host has the project afterwards. */
 async function takes(diskProblem: string | null = null): Promise<boolean> {
   const { cache, state } = host;
-  const engine = new FakeProjectEngine();
+  const engine = new MemoryEngine();
   engine.images.set('image', {});
   await engine.create(ctx, 'containers', 'web', { Image: 'image' });
   const failovers = new FailoverRecords(state, cache);

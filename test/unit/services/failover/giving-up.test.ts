@@ -22,7 +22,7 @@ import {
   volumeIs,
   type Writes,
 } from '../../../fakes/bare-host.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
@@ -43,12 +43,12 @@ function projectIs(changes: Partial<FailoverRecord>): Writes {
 }
 
 let host: BareHost;
-let engine: FakeProjectEngine;
+let engine: MemoryEngine;
 let deps: TakeoverDeps;
 
 beforeEach(async () => {
   host = await BareHost.start();
-  engine = new FakeProjectEngine();
+  engine = new MemoryEngine();
   const { cache, records, state } = host;
   deps = stub<TakeoverDeps>({
     node: 'one',

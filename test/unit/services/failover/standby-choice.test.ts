@@ -20,7 +20,7 @@ import type { JsonObject } from '../../../../src/lib/json.js';
 import { writeTar } from '../../../../src/lib/tar.js';
 import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
@@ -31,7 +31,7 @@ const VERSION = '0123456789abcdef';
 const [LARGE, SOCKET] = ['more than 1 MiB', 'a socket'];
 
 class Host {
-  readonly engine = new FakeProjectEngine();
+  readonly engine = new MemoryEngine();
   readonly files = new Map<string, string>();
   readonly bundles: string[] = [];
   info: JsonObject = { NCPU: 4, Runtimes: { runc: {} }, Plugins: { Log: ['local'] } };

@@ -24,7 +24,7 @@ import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../../src
 import type { State } from '../../../../src/cluster/state/state.js';
 import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
@@ -59,7 +59,7 @@ function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['reco
 
 class Host {
   readonly node: string;
-  readonly engine = new FakeProjectEngine();
+  readonly engine = new MemoryEngine();
   readonly bundles: ReceivedBundles;
   list: HoldList | null = null;
   /** For how long its disk has failed. */

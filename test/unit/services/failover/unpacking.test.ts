@@ -11,13 +11,13 @@ import { startContainers } from '../../../../src/services/projects/lifecycle.js'
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
 import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
 const VERSION = '0123456789abcdef';
 
-let engine: FakeProjectEngine;
+let engine: MemoryEngine;
 let received: Map<string, StandbyBundle>;
 /** Path -> content. */
 let files: Map<string, string>;
@@ -28,7 +28,7 @@ let deps: FailoverDeps;
 const filesAt = (path: string) => [...files].filter(([one]) => `${one}/`.startsWith(`${path}/`));
 
 beforeEach(() => {
-  engine = new FakeProjectEngine();
+  engine = new MemoryEngine();
   received = new Map();
   files = new Map();
   written = [];

@@ -5,7 +5,7 @@ import { createLog } from '../../../../src/log.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/manifest.js';
 import { removeOldUpdates } from '../../../../src/services/projects/retention.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -37,7 +37,7 @@ it.each<[string, number, Manifest[], string[]]>([
     save: () => Promise.resolve(),
     delete: (_project, name) => Promise.resolve(void removed.push(name)),
   });
-  const deps = stub<ProjectDeps>({ files, engine: new FakeProjectEngine(), events: new OwnEvents() });
+  const deps = stub<ProjectDeps>({ files, engine: new MemoryEngine(), events: new OwnEvents() });
   await removeOldUpdates(ctx, deps, 'shop', keep);
   expect(removed).toEqual(expected);
 });

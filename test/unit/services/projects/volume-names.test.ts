@@ -5,7 +5,7 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest, SavedVolume } from '../../../../src/services/projects/manifest.js';
 import { restoreVolumeNames, setAsideVolumes } from '../../../../src/services/projects/volume-names.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import { FakeProjectEngine } from '../../../fakes/project-engine.js';
+import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -27,7 +27,7 @@ function restoreNames(names: Record<string, string>): Promise<void> {
       volumes,
       fetch: (_ctx, name) => Promise.resolve(volume(name)),
     }),
-    engine: new FakeProjectEngine(),
+    engine: new MemoryEngine(),
     renameVolume(_ctx, { id }, name) {
       if (volume(name) !== null) return Promise.reject(new Error(`volume ${name} already exists`));
       names[id] = name;

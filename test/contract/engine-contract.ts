@@ -1,4 +1,4 @@
-/** What a `ProjectEngine` must do. project-engine.test.ts runs it with the fake, and campaign/undo/project-engine.test.ts with Docker. */
+/** What a `ProjectEngine` must do. project-engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with Docker. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { ProjectEngine } from '../../src/docker/project-engine.js';

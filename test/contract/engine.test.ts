@@ -1,10 +1,10 @@
 /** The fake engine of projects passes the suite of the real one. */
-import { FakeProjectEngine } from '../fakes/project-engine.js';
+import { MemoryEngine } from '../fakes/memory-engine.js';
 import { ctx } from '../fakes/volume-host.js';
-import { describeProjectEngine } from './project-engine-contract.js';
+import { describeProjectEngine } from './engine-contract.js';
 
 describeProjectEngine('in memory', ctx, () => {
-  const engine = new FakeProjectEngine();
+  const engine = new MemoryEngine();
   engine.images.set('sha256:1', {});
   engine.tags.set('app:1', 'sha256:1');
   return { engine, image: 'app:1' };

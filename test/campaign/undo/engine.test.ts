@@ -1,7 +1,7 @@
 /** Docker passes the suite of the fake engine of projects. */
 import { afterAll, beforeAll } from 'vitest';
 import { createProjectEngine } from '../../../src/docker/project-engine.js';
-import { describeProjectEngine } from '../../contract/project-engine-contract.js';
+import { describeProjectEngine } from '../../contract/engine-contract.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 

@@ -1,4 +1,4 @@
-/** An engine in memory for the containers, images, networks and volumes of Compose projects. It passes contract/project-engine-contract.ts. */
+/** An engine in memory for the containers, images, networks and volumes of Compose projects. It passes contract/engine-contract.ts. */
 import { createHash } from 'node:crypto';
 import type { NamedNetwork, ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
@@ -19,7 +19,7 @@ export interface FakeContainer {
 /** Counts for all engines, so that two of them never choose the same ID. */
 let created = 0;
 
-export class FakeProjectEngine implements ProjectEngine {
+export class MemoryEngine implements ProjectEngine {
   readonly containers = new Map<string, FakeContainer>();
   /** ID -> labels */
   readonly images = new Map<string, JsonObject>();
