@@ -2,7 +2,6 @@
 import path from 'node:path';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
-import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
 import type { Core } from '../services/core.js';
 import type { Volumes } from '../volumes/build.js';
@@ -27,7 +26,6 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     config,
     paths,
     engine: host.engine,
-    dockerVolumes: createDockerVolumes(paths.view(config.dockerSocket)),
     jobs: host.jobs,
     disks: createDiskWatch(host),
     events: new OwnEvents(),

@@ -9,7 +9,7 @@ import type { HostView } from '../dataplane/mounts/host-view.js';
 import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
 import { locateCephImage } from '../docker/ceph-image.js';
-import { createEngine, disablePlugin, type Engine } from '../docker/engine.js';
+import { createEngine, type Engine } from '../docker/engine.js';
 import { readPackedImage } from '../docker/own-image.js';
 import { AppError } from '../errors.js';
 import { mountDataDirectory } from './startup/data-directory.js';
@@ -86,7 +86,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
     paths,
     roles,
     keepCluster: (cluster) => saveCluster(paths, cluster),
-    disable: async (caller) => disablePlugin(caller, paths.view(config.dockerSocket), await readPluginId()),
+    disable: async (caller) => engine.disablePlugin(caller, await readPluginId()),
   });
   await transition.catch(explain(service, 'the change to another cluster'));
   const identity = await loadNodeIdentity(paths, config.nodeId, async () => (await engine.info(ctx)).id);

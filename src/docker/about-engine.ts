@@ -2,8 +2,9 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { splitPair } from '../lib/text.js';
-import { type Owner, type RemapFacts, remappedRootOf } from '../lib/user-remap.js';
+import { type Owner, remappedRootOf } from '../lib/user-remap.js';
 import { call, request } from './engine-call.js';
+import { infoShape, versionShape } from './shapes.js';
 
 /** What the plugin uses of `docker info`. */
 export interface EngineInfo {
@@ -19,6 +20,12 @@ export interface EngineInfo {
   readonly facts: Readonly<Record<string, string>>;
   /** Docker's data directory on the host. */
   readonly dataRoot: string;
+  readonly processors: number;
+  readonly runtimes: readonly string[];
+  /** Those that are built in. */
+  readonly logDrivers: readonly string[];
+  /** The time on the engine's host, in milliseconds since 1970; NaN if the engine does not tell it. */
+  readonly nowMs: number;
   /** The host's IDs of root in containers; missing without userns-remap. */
   readonly remappedRoot?: Owner;
   /** The plugins that decide which requests a user may send; missing if there are none. */
@@ -31,15 +38,15 @@ export interface EngineInfo {
  */
 export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
   return call(ctx, 'query the Docker engine', async (signal) => {
-    const info = (await request(docker, '/info', signal)) as EngineInfoAnswer;
-    const version = (await request(docker, '/version', signal)) as Docker.DockerVersion;
+    const info = infoShape.parse(await request(docker, '/info', signal));
+    const version = versionShape.parse(await request(docker, '/version', signal));
     const remappedRoot = remappedRootOf(info);
-    const authorizationPlugins = info.Plugins?.Authorization ?? [];
+    const authorizationPlugins = info.Plugins.Authorization;
     return {
       id: info.ID,
       hostname: info.Name,
       version: version.Version,
-      labels: Object.fromEntries((info.Labels ?? []).map(splitPair)),
+      labels: Object.fromEntries(info.Labels.map(splitPair)),
       facts: {
         architecture: version.Arch,
         ostype: info.OSType,
@@ -48,23 +55,14 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
         storagedriver: info.Driver,
       },
       dataRoot: info.DockerRootDir,
+      processors: info.NCPU,
+      runtimes: Object.keys(info.Runtimes),
+      logDrivers: info.Plugins.Log,
+      nowMs: Date.parse(info.SystemTime),
       ...(remappedRoot && { remappedRoot }),
       ...(authorizationPlugins.length > 0 && { authorizationPlugins }),
     };
   });
-}
-
-/** Part of the answer to GET /info. */
-interface EngineInfoAnswer extends RemapFacts {
-  ID: string;
-  Name: string;
-  Labels: string[] | null;
-  OSType: string;
-  OperatingSystem: string;
-  KernelVersion: string;
-  Driver: string;
-  DockerRootDir: string;
-  Plugins?: { Authorization?: string[] | null };
 }
 
 /**

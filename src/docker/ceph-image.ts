@@ -9,9 +9,9 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { cephClientDirectory, INSTALL_CEPH_CLIENT } from '../lib/ceph-client.js';
 import { exists, unlessMissing } from '../lib/files.js';
-import { asObject, asText } from '../lib/json.js';
 import { call, request } from './engine-call.js';
 import { type ImageDescription, OwnImage, readDescription, readPackedImage } from './own-image.js';
+import { parseInspection } from './shapes.js';
 
 /** Which client belongs to this version of the plugin. */
 export interface CephImageLocation {
@@ -105,8 +105,12 @@ export class CephImage {
 
   /** Returns the name from which the plugin was installed or last upgraded. */
   #origin(ctx: Ctx, pluginId: string): Promise<string> {
-    return call(ctx, 'find the registry of the plugin', async (signal) =>
-      asText(asObject(await request(this.#docker, `/plugins/${pluginId}/json`, signal))['PluginReference']),
+    return call(
+      ctx,
+      'find the registry of the plugin',
+      async (signal) =>
+        parseInspection('plugins', await request(this.#docker, `/plugins/${pluginId}/json`, signal))
+          .PluginReference,
     );
   }
 }

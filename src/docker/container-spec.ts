@@ -1,26 +1,29 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
 import { PROJECT_LABEL } from '../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
+import { asObject, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
+import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';
 
-/** The body of a request to create a container. */
-export type ContainerSpec = JsonObject;
+export function parseContainerSpec(body: string): ContainerSpec {
+  return containerSpecShape.parse(asObject(parseJson(body)));
+}
 
 /** The container's Compose project; empty: none. */
-export const projectOf = (spec: ContainerSpec) => asText(asObject(spec['Labels'])[PROJECT_LABEL]);
+export const projectOf = (spec: Pick<ContainerSpec, 'Labels'>) => spec.Labels?.[PROJECT_LABEL] ?? '';
 
 /** The service of a Compose project; empty: none. */
-export const serviceOf = (spec: ContainerSpec) =>
-  asText(asObject(spec['Labels'])['com.docker.compose.service']);
+export const serviceOf = (spec: Pick<ContainerSpec, 'Labels'>) =>
+  spec.Labels?.['com.docker.compose.service'] ?? '';
 
 /** True for a container of `compose run`. */
-export const isOneOff = (spec: ContainerSpec) =>
-  asObject(spec['Labels'])['com.docker.compose.oneoff'] === 'True';
+export const isOneOff = (spec: Pick<ContainerSpec, 'Labels'>) =>
+  spec.Labels?.['com.docker.compose.oneoff'] === 'True';
 
 function placementOptionsOf(spec: ContainerSpec): (readonly [option: string, value: string])[] {
-  const labels = asObject(spec['Labels']);
-  const options = placementOptions.map((option) => [option, asText(labels[`openebs.${option}`])] as const);
+  const options = placementOptions.map(
+    (option) => [option, spec.Labels?.[`openebs.${option}`] ?? ''] as const,
+  );
   return options.filter(([, value]) => value !== '');
 }
 
@@ -40,19 +43,11 @@ export function placementOf(spec: ContainerSpec): Placement | null {
   return options.length === 0 ? null : (parsePlacement(Object.fromEntries(options), []) ?? anywhere);
 }
 
-function texts(value: unknown): string[] {
-  return asList(value)
-    .map(asText)
-    .filter((text) => text !== '');
-}
-
 /** The other containers that the container uses. */
-export function containersOf(spec: ContainerSpec): string[] {
-  const { IpcMode, Links, NetworkMode, PidMode, VolumesFrom } = asObject(spec['HostConfig']);
-  const modes = [NetworkMode, IpcMode, PidMode].map(
-    (mode) => /^container:(.+)$/.exec(asText(mode))?.[1] ?? '',
-  );
-  const others = [...texts(VolumesFrom), ...texts(Links)].map((text) => text.split(':')[0] ?? '');
+export function containersOf(spec: Pick<ContainerSpec, 'HostConfig'>): string[] {
+  const { IpcMode, Links, NetworkMode, PidMode, VolumesFrom } = spec.HostConfig ?? {};
+  const modes = [NetworkMode, IpcMode, PidMode].map((mode) => /^container:(.+)$/.exec(mode ?? '')?.[1] ?? '');
+  const others = [...(VolumesFrom ?? []), ...(Links ?? [])].map((text) => text.split(':')[0] ?? '');
   return [...new Set([...modes, ...others].filter((name) => name !== ''))];
 }
 
@@ -64,8 +59,8 @@ interface Mount {
 
 /** The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none. */
 function mountsOf(spec: ContainerSpec): Mount[] {
-  const { Binds, Mounts } = asObject(spec['HostConfig']);
-  const binds = texts(Binds).map((text) => {
+  const { Binds, Mounts } = spec.HostConfig ?? {};
+  const binds = (Binds ?? []).map((text) => {
     const [source = '', , options = ''] = text.split(':');
     return {
       type: source.startsWith('/') ? 'bind' : 'volume',
@@ -73,10 +68,11 @@ function mountsOf(spec: ContainerSpec): Mount[] {
       isReadOnly: options.split(',').includes('ro'),
     };
   });
-  const mounts = asList(Mounts).map((mount) => {
-    const { Type, Source, ReadOnly } = asObject(mount);
-    return { type: asText(Type), source: asText(Source), isReadOnly: ReadOnly === true };
-  });
+  const mounts = (Mounts ?? []).map(({ Type, Source, ReadOnly }) => ({
+    type: Type ?? '',
+    source: Source ?? '',
+    isReadOnly: ReadOnly === true,
+  }));
   return [...binds, ...mounts].filter(({ source }) => source !== '');
 }
 
@@ -114,20 +110,23 @@ export const GRAPHICS_CARD = 'gpus';
 
 /** The files, directories and devices of its host that the container uses. */
 export function pathsOf(spec: ContainerSpec): string[] {
-  const { Devices, DeviceRequests } = asObject(spec['HostConfig']);
-  const devices = asList(Devices).map((one) => asText(asObject(one)['PathOnHost']));
-  const hasRequests = asList(DeviceRequests).length > 0;
+  const { Devices, DeviceRequests } = spec.HostConfig ?? {};
+  const devices = (Devices ?? []).map(({ PathOnHost }) => PathOnHost ?? '');
+  const hasRequests = (DeviceRequests ?? []).length > 0;
   return [...boundPathsOf(spec), ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
 }
 
 /** Network modes that every engine has, so that they do not tie a container to a host. */
 const BUILT_IN_NETWORK = /^(|default|bridge|host|none|nat|container:.*)$/;
 
+/** The settings of the container in each network, by the name or ID of the network. */
+export function endpointsOf(spec: ContainerSpec): Readonly<Record<string, Endpoint>> {
+  return spec.NetworkingConfig?.EndpointsConfig ?? {};
+}
+
 /** The networks that the container joins, except those that every engine has. */
 export function networksOf(spec: ContainerSpec): string[] {
-  const { EndpointsConfig } = asObject(spec['NetworkingConfig']);
-  const { NetworkMode } = asObject(spec['HostConfig']);
-  const names = [asText(NetworkMode), ...Object.keys(asObject(EndpointsConfig))];
+  const names = [spec.HostConfig?.NetworkMode ?? '', ...Object.keys(endpointsOf(spec))];
   return [...new Set(names)].filter((name) => !BUILT_IN_NETWORK.test(name));
 }
 
@@ -140,7 +139,7 @@ export interface Resources {
 
 /** The ports, memory and processors that the container reserves on its host. */
 export function resourcesOf(spec: ContainerSpec): Resources {
-  const { Memory, NanoCpus } = asObject(spec['HostConfig']);
+  const { Memory, NanoCpus } = spec.HostConfig ?? {};
   return {
     ports: portsOf(spec).map(({ port }) => port),
     ...(Number(Memory) > 0 && { memoryBytes: Number(Memory) }),
@@ -159,15 +158,12 @@ export interface PublishedPort {
 
 /** The ports that the container publishes, except those that the engine chooses. */
 export function portsOf(spec: ContainerSpec): PublishedPort[] {
-  const { PortBindings } = asObject(spec['HostConfig']);
-  const ports = Object.entries(asObject(PortBindings)).flatMap(([inside, bindings]) =>
-    asList(bindings)
-      .map(asObject)
-      .map(({ HostIp, HostPort }) => ({
-        address: asText(HostIp),
-        port: Number(HostPort),
-        protocol: inside.split('/')[1] ?? 'tcp',
-      })),
+  const ports = Object.entries(spec.HostConfig?.PortBindings ?? {}).flatMap(([inside, bindings]) =>
+    (bindings ?? []).map(({ HostIp, HostPort }) => ({
+      address: HostIp ?? '',
+      port: Number(HostPort),
+      protocol: inside.split('/')[1] ?? 'tcp',
+    })),
   );
   return ports.filter(({ port }) => port > 0);
 }

@@ -1,7 +1,6 @@
 /** What the inspection of a container says about its last start. */
-import type Docker from 'dockerode';
-import { asObject } from '../lib/json.js';
-import { volumesOf } from './containers.js';
+import { nameOf, pluginVolumesOf } from './containers.js';
+import type { Container, HostConfig } from './shapes.js';
 
 /**
  * mount: a volume was not found or not mounted. dependency: a container that it needs did not run. canceled: the client that asked
@@ -57,15 +56,15 @@ const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not runnin
 const CANCELED = 'context canceled';
 
 /** Reads what the plugin needs to know about a container from its inspection. */
-export function containerStateOf(inspected: Docker.ContainerInspectInfo): ContainerState {
-  const { Id, Name, Created, State, HostConfig, Mounts } = inspected;
+export function containerStateOf(inspected: Container): ContainerState {
+  const { Id, Created, State, HostConfig } = inspected;
   const startedAtMs = Date.parse(State.StartedAt);
   // A container that never ran has the year 1.
   const hasRun = startedAtMs > 0;
   return {
     id: Id,
-    name: Name.replace(/^\//, ''),
-    volumes: volumesOf(Mounts, (driver) => driver !== 'local'),
+    name: nameOf(inspected),
+    volumes: pluginVolumesOf(inspected),
     state: stateOf(State),
     hasRestartPolicy: !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? ''),
     hasRun,
@@ -89,18 +88,17 @@ export interface RunningContainer {
 }
 
 /** Reads from the inspection of a container whether it can be stopped and started again. */
-export function runningContainerOf(inspected: Docker.ContainerInspectInfo): RunningContainer {
+export function runningContainerOf(inspected: Container): RunningContainer {
   const { id, name, startedAtMs } = containerStateOf(inspected);
   return { id, name, startedAtMs, obstacle: obstacleOf(inspected) };
 }
 
 /** Returns why an inspected container cannot be stopped and started again, or null. */
-export function obstacleOf(inspected: unknown): RunningContainer['obstacle'] {
-  const { Config, HostConfig, State } = asObject(inspected);
-  if (asObject(HostConfig)['AutoRemove'] === true) return 'autoRemove';
+export function obstacleOf({ Config, HostConfig, State }: Container): RunningContainer['obstacle'] {
+  if (HostConfig.AutoRemove === true) return 'autoRemove';
   // An image may have set this label, but a refusal does no harm.
-  if ('com.docker.swarm.task.id' in asObject(asObject(Config)['Labels'])) return 'swarm';
-  return asObject(State)['Paused'] === true ? 'paused' : null;
+  if (Config.Labels?.['com.docker.swarm.task.id'] !== undefined) return 'swarm';
+  return State.Paused ? 'paused' : null;
 }
 
 /** The error of a container's last start, without the text that the engine puts before the error of a volume driver. */
@@ -108,7 +106,7 @@ export function driverErrorOf({ error }: ContainerState): string {
   return error.replace(/^error while mounting volume '[^']*': (VolumeDriver\.Mount: )?/, '');
 }
 
-function stateOf({ Running, Restarting }: Docker.ContainerInspectInfo['State']): ContainerState['state'] {
+function stateOf({ Running, Restarting }: Container['State']): ContainerState['state'] {
   if (Restarting) return 'starting';
   return Running ? 'running' : 'stopped';
 }
@@ -129,7 +127,7 @@ function failureOf(error: string): StartFailure | null {
  * its owner, because it cannot start before.
  */
 export function followersAmong(
-  containers: readonly Docker.ContainerInspectInfo[],
+  containers: readonly Container[],
   owners: readonly RunningContainer[],
 ): RunningContainer[] {
   const resolve = (key: string) =>
@@ -147,13 +145,12 @@ export function followersAmong(
   return found.slice(owners.length);
 }
 
-function namespaceOwnersOf({ NetworkMode, PidMode, IpcMode }: Docker.HostConfig): string[] {
+function namespaceOwnersOf({ NetworkMode, PidMode, IpcMode }: HostConfig): string[] {
   return [NetworkMode, PidMode, IpcMode].flatMap((mode) => /^container:(.+)/.exec(mode ?? '')?.[1] ?? []);
 }
 
-function dependenciesOf(config: Docker.HostConfig): string[] {
+function dependenciesOf(config: HostConfig): string[] {
   // A link is /NAME:/OWN-NAME/ALIAS.
-  const links: readonly unknown[] = Array.isArray(config.Links) ? config.Links : [];
-  const linked = links.flatMap((link) => /^\/?([^:]+)/.exec(String(link))?.[1] ?? []);
+  const linked = (config.Links ?? []).flatMap((link) => /^\/?([^:]+)/.exec(link)?.[1] ?? []);
   return [...new Set([...namespaceOwnersOf(config), ...linked])];
 }

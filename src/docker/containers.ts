@@ -1,5 +1,5 @@
 /** What the engine's list of containers means. */
-import type Docker from 'dockerode';
+import type { Container, ContainerSummary } from './shapes.js';
 
 /** A container as the engine lists it, with the volumes that may belong to this plugin. */
 export interface ListedContainer {
@@ -34,10 +34,15 @@ export function ownVolumesOf(mounts: Mounts): string[] {
   return volumesOf(mounts, isOwnDriver);
 }
 
+/** The names of a container's volumes that may belong to this plugin, which can be installed under any name. */
+export function pluginVolumesOf({ Mounts }: Pick<Container, 'Mounts'>): string[] {
+  return volumesOf(Mounts, (driver) => driver !== 'local');
+}
+
 /** The sorted names of a container's volumes whose driver is wanted. */
-export function volumesOf(mounts: Mounts, isWanted: (driver: string) => boolean): string[] {
-  const own = mounts.flatMap(({ Name, Driver = '' }) =>
-    Name !== undefined && Driver !== '' && isWanted(Driver) ? [Name] : [],
+function volumesOf(mounts: Mounts, isWanted: (driver: string) => boolean): string[] {
+  const own = mounts.flatMap(({ Name = '', Driver = '' }) =>
+    Name !== '' && Driver !== '' && isWanted(Driver) ? [Name] : [],
   );
   // Docker lists them in random order, and one twice that is mounted at two paths.
   return [...new Set(own)].toSorted();
@@ -57,7 +62,8 @@ export interface OwnContainer {
  */
 export type IsOrphaned = (name: string, mounted: readonly string[]) => Promise<boolean>;
 
-/** The name of a listed container, without Docker's leading slash. */
-export function nameOf({ Names, Id }: Docker.ContainerInfo): string {
-  return (Names[0] ?? Id).replace(/^\//, '');
+/** The name of an inspected or listed container, without Docker's leading slash. */
+export function nameOf(container: Pick<Container, 'Name'> | Pick<ContainerSummary, 'Id' | 'Names'>): string {
+  const name = 'Names' in container ? (container.Names[0] ?? container.Id) : container.Name;
+  return name.replace(/^\//, '');
 }

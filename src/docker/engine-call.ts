@@ -1,12 +1,12 @@
 /** One call of the engine's API: limits its time and the size of its answer, and translates its errors. */
-import { Agent, type ClientRequestArgs } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import { Agent } from 'node:http';
+import type { Readable } from 'node:stream';
 import { callbackify, inspect, promisify } from 'node:util';
 import Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
-import type { InspectImage } from '../lib/container-labels.js';
-import { type ApiVersions, apiPrefix } from '../lib/engine-api.js';
+import { apiPrefix } from '../lib/engine-api.js';
+import { asObject, parseJson } from '../lib/json.js';
 import { unlessAborted } from '../lib/sleep.js';
 
 /** Limit for one call: a starting engine accepts connections without answering. */
@@ -40,7 +40,7 @@ export async function call<T>(
 ): Promise<T> {
   const signal = AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
   try {
-    // dockerode does not notice if the engine dies in the middle of its answer.
+    // A request that waits for its connection notices the signal only when that is open.
     return await unlessAborted(operation(signal), signal);
   } catch (reason) {
     throw translate(reason, what, ctx.signal);
@@ -68,8 +68,10 @@ function translate(cause: unknown, what: string, caller: AbortSignal): AppError 
 
 interface Dialed {
   readonly path: string;
-  readonly method?: 'GET' | 'POST' | 'DELETE';
+  readonly method?: string;
   readonly options?: object;
+  readonly file?: Readable | Buffer | undefined;
+  readonly isStream?: boolean;
   readonly statusCodes?: object;
   readonly abortSignal?: AbortSignal | undefined;
 }
@@ -78,61 +80,101 @@ interface Dialer {
   dial(request: Dialed, answered: (reason: Error | null, answer: unknown) => void): void;
 }
 
+export interface RequestOptions {
+  readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  /** An object in it is sent as JSON. */
+  readonly query?: object;
+  readonly body?: object;
+  /** A tar archive, in place of `body`. */
+  readonly file?: Readable | Buffer;
+}
+
+const STATUS_CODES = {
+  200: true,
+  201: true,
+  204: true,
+  304: true,
+  404: 'no such object',
+  500: 'server error',
+};
+
 /**
- * Sends a request to a path of the engine's API. Use it where dockerode's own method, or its TypeScript type, does not accept
- * an abort signal: a call without a signal could hang for ever.
- * @param options query parameters; if there are any, the path must end with `?`
+ * Sends a request to a path of the engine's API, and returns its answer. Unlike some of dockerode's own methods, it
+ * takes an abort signal: a call without one could hang for ever.
  */
 export function request(
   docker: Docker,
   path: string,
   abortSignal: AbortSignal,
-  { method = 'GET', options = {} }: Pick<Dialed, 'method' | 'options'> = {},
+  options: RequestOptions = {},
 ): Promise<unknown> {
-  const statusCodes = {
-    200: true,
-    201: true,
-    204: true,
-    304: true,
-    404: 'no such object',
-    500: 'server error',
-  };
-  const modem = docker.modem as Dialer;
-  return promisify(modem.dial.bind(modem))({ path, method, options, abortSignal, statusCodes });
+  return dialerOf(docker)({ ...dialedOf(path, options), abortSignal });
 }
 
-/** Returns a function that inspects images, and asks the engine only once for each. Use a new one for each list of containers. */
-export function inspectImages(docker: Docker, signal: AbortSignal): InspectImage {
-  const known = new Map<string, Promise<unknown>>();
-  return (id) => {
-    const image = known.get(id) ?? orAbsent(() => request(docker, `/images/${id}/json`, signal), null);
-    known.set(id, image);
-    return image;
+/** Like `request`, for an answer that is not one JSON value. Returns as soon as the answer begins. */
+export async function openStream(
+  docker: Docker,
+  path: string,
+  abortSignal: AbortSignal,
+  options: RequestOptions = {},
+): Promise<Readable> {
+  return (await dialerOf(docker)({ ...dialedOf(path, options), abortSignal, isStream: true })) as Readable;
+}
+
+function dialedOf(path: string, { method = 'GET', query = {}, body = {}, file }: RequestOptions): Dialed {
+  return {
+    path: Object.keys(query).length === 0 ? path : `${path}?`,
+    method,
+    // Without these two names, dockerode would also put the body into the URL, with its secrets.
+    options: { _query: query, _body: body },
+    file,
+    statusCodes: STATUS_CODES,
   };
+}
+
+function dialerOf(docker: Docker): (request: Dialed) => Promise<unknown> {
+  const modem = docker.modem as Dialer;
+  return promisify(modem.dial.bind(modem));
 }
 
 /** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */
 const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 
-/** Without keep-alive, each connection carries one answer, so that this agent can limit its size. */
-class BoundedAgent extends Agent {
-  override createConnection({ socketPath }: ClientRequestArgs): Socket {
-    const socket = connect({ path: socketPath ?? '' });
-    socket.on('data', () => {
-      if (socket.bytesRead > MAX_ANSWER_BYTES)
-        socket.destroy(
-          new Error(
-            `connection closed, because the answer is larger than ${String(MAX_ANSWER_BYTES / 2 ** 20)} MiB: check whether a container has very large labels`,
-          ),
-        );
-    });
-    return socket;
-  }
+/**
+ * Reads an answer to its end.
+ * @throws `unavailable` if it is too large
+ */
+export async function readAnswer(answer: AsyncIterable<Buffer>): Promise<Buffer> {
+  const bytes = await readUpTo(answer, MAX_ANSWER_BYTES);
+  if (bytes.length <= MAX_ANSWER_BYTES) return bytes;
+  throw new AppError(
+    'unavailable',
+    `cannot query the Docker engine, because the answer is larger than ${String(MAX_ANSWER_BYTES / 2 ** 20)} MiB: check whether a container has very large labels`,
+  );
+}
 
-  /** dockerode formats this object for each request, even if it logs nothing. Formatting all connections was slow. */
-  [inspect.custom](): string {
-    return 'BoundedAgent';
+/** Reads a stream. If it is longer than the limit, closes it somewhere after that. */
+export async function readUpTo(stream: AsyncIterable<Buffer>, maxBytes: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of stream) {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (size > maxBytes) break;
   }
+  return Buffer.concat(chunks);
+}
+
+/** dockerode formats its agent for each request, even if it logs nothing. Formatting all connections was slow. */
+export class EngineAgent extends Agent {
+  [inspect.custom](): string {
+    return 'EngineAgent';
+  }
+}
+
+/** True if the other side has ended a connection that was kept open, for example with a restart of its host. */
+export function isConnectionReset(reason: unknown): boolean {
+  return (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
 }
 
 /** Requests that every engine answers without a version. */
@@ -141,31 +183,41 @@ const WITHOUT_VERSION = ['/_ping', '/version'];
 const WRONG_VERSION = /client version \S+ is too (old|new)/;
 
 /**
- * Client for the engine at this socket. Its requests name a version of the API that the engine speaks. If the engine changes its
- * versions, one request fails, and the next one asks for them again.
- * @param agent for answers without end: one that does not limit their size
+ * Connects dockerode with the engine at a socket, or with the one that an agent reaches. Its requests name a version
+ * of the API that the engine speaks. If the engine changes its versions, one request fails, and the next one asks for
+ * them again. Only an answer that the caller reads as a stream can have any size.
  */
-export function openEngine(
-  socketPath: string,
-  agent: Agent = new BoundedAgent({ keepAlive: false }),
-): Docker {
-  // dockerode's types lack the option `agent`.
-  const options: Docker.DockerOptions & { agent: Agent } = { socketPath, agent };
+export function openEngine(target: string | EngineAgent): Docker {
+  const isSocket = typeof target === 'string';
+  // dockerode's types lack the option `agent`. It needs a socket in any case, which another agent ignores.
+  const options: Docker.DockerOptions & { agent: Agent } = isSocket
+    ? { socketPath: target, agent: new EngineAgent({ keepAlive: false }) }
+    : { socketPath: '/unused', agent: target };
   const docker = new Docker(options);
-  const modem = docker.modem as Dialer;
-  const dial = promisify(modem.dial.bind(modem));
+  const dial = dialerOf(docker);
+  const exchange = async (call: Dialed): Promise<unknown> => {
+    const open = () => dial({ ...call, isStream: true });
+    const answer = await open().catch((reason: unknown) => {
+      if (!isSocket && call.method === 'GET' && isConnectionReset(reason)) return open();
+      throw reason;
+    });
+    if (call.isStream === true) return answer;
+    const text = (await readAnswer(answer as Readable)).toString();
+    const json = parseJson(text);
+    return json === undefined ? text : json;
+  };
   let prefix: string | undefined;
   const send = async (call: Dialed): Promise<unknown> => {
-    if (WITHOUT_VERSION.includes(call.path)) return dial(call);
+    if (WITHOUT_VERSION.includes(call.path)) return exchange(call);
     const signal = call.abortSignal ?? AbortSignal.timeout(CALL_TIMEOUT_MS);
-    prefix ??= apiPrefix((await request(docker, '/version', signal)) as ApiVersions);
+    prefix ??= apiPrefix(asObject(await request(docker, '/version', signal)));
     try {
-      return await dial({ ...call, path: `${prefix}${call.path}` });
+      return await exchange({ ...call, path: `${prefix}${call.path}` });
     } catch (reason) {
       if (WRONG_VERSION.test(String(reason))) prefix = undefined;
       throw reason;
     }
   };
-  modem.dial = callbackify(send);
+  (docker.modem as Dialer).dial = callbackify(send);
   return docker;
 }

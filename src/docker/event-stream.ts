@@ -12,7 +12,6 @@
  * connection can die unnoticed, for example behind a proxy.
  */
 import { hash } from 'node:crypto';
-import { Agent } from 'node:http';
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import { AppError } from '../errors.js';
@@ -96,8 +95,7 @@ export class EventStream {
   constructor({ log, socketPath, limits }: EventStreamOptions) {
     this.#log = log;
     this.#socketPath = socketPath;
-    // An agent that does not limit the size of the answer, because this answer has no end.
-    this.#docker = openEngine(socketPath, new Agent());
+    this.#docker = openEngine(socketPath);
     this.#limits = { ...defaults, ...limits };
     this.#recent = new RecentMap(this.#limits.remembered);
     this.#backoff = createBackoff({ minMs: this.#limits.backoffMinMs, maxMs: this.#limits.backoffMaxMs });

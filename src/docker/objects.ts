@@ -1,4 +1,7 @@
-/** Lists and inspects the objects of an engine, by kind. */
+/**
+ * Lists and inspects the objects of an engine for the registrator. They stay as the engine has sent them, without
+ * the defaults of shapes.ts, because users write policies against `docker inspect`.
+ */
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
@@ -6,7 +9,7 @@ import { hasOwnComposeLabels, type InspectImage, isComposeLabel, labelsOf } from
 import { asObject, asText } from '../lib/json.js';
 import { linesOf } from '../lib/lines.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
-import { call, inspectImages, openEngine, orAbsent, request } from './engine-call.js';
+import { call, openEngine, orAbsent, request } from './engine-call.js';
 import { mayBeManager, saysNoManager } from './swarm.js';
 
 /** The kinds of objects that an engine has. */
@@ -142,9 +145,9 @@ async function list(docker: Docker, kind: ObjectKind, signal: AbortSignal): Prom
     const { Volumes } = (await request(docker, '/volumes', signal)) as { Volumes: Listed[] | null };
     return idsOf(Volumes ?? []);
   }
-  const options = kind === 'container' ? { all: true } : {};
-  const path = ['container', 'image'].includes(kind) ? `/${kind}s/json?` : `/${kind}s?`;
-  return idsOf((await request(docker, path, signal, { options })) as Listed[]);
+  const query = kind === 'container' ? { all: true } : {};
+  const path = ['container', 'image'].includes(kind) ? `/${kind}s/json` : `/${kind}s`;
+  return idsOf((await request(docker, path, signal, { query })) as Listed[]);
 }
 
 async function inspect(
@@ -174,7 +177,9 @@ async function withRelated(docker: Docker, container: Inspected, signal: AbortSi
   }
   const { Name, HostConfig, NetworkSettings } = owner ?? {};
   return {
-    ...(await withoutInheritedProject(container, inspectImages(docker, signal))),
+    ...(await withoutInheritedProject(container, (id) =>
+      orAbsent(() => request(docker, `/images/${id}/json`, signal), null),
+    )),
     ...(image && { ImageTags: image['RepoTags'] ?? [] }),
     ...(owner && { NetworkOwner: { Name, HostConfig, NetworkSettings } }),
   };

@@ -74,15 +74,15 @@ const LOOP_DEVICE_RULES = ['c 10:237 rwm', 'b 7:* rwm'];
 
 /** The operations on the plugin's own containers, which run the image of own-image.ts. */
 export class OwnContainers {
-  readonly cephImage: Pick<CephImage, keyof CephImage>;
   readonly #docker: Docker;
   readonly #image: OwnImage;
+  readonly #cephImage: CephImage;
   /** Locks the names of the containers that the engine is creating now. */
   readonly #creating = new KeyedMutex();
   #isVersionChecked = false;
 
   constructor(docker: Docker, image: OwnImage, cephImage: CephImage) {
-    this.cephImage = cephImage;
+    this.#cephImage = cephImage;
     this.#docker = docker;
     this.#image = image;
   }
@@ -192,7 +192,7 @@ export class OwnContainers {
   async #optionsOf(ctx: Ctx, spec: ContainerSpec): Promise<CreateOptions> {
     if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
     this.#isVersionChecked = true;
-    const own = spec.image === 'ceph' ? await this.cephImage.require() : this.#image;
+    const own = spec.image === 'ceph' ? await this.#cephImage.require() : this.#image;
     const image = { id: await own.ensure(ctx), name: own.reference };
     return createOptions(spec, image, Math.min(OPEN_FILES, await openFilesLimit()));
   }

@@ -35,10 +35,9 @@ export function createEngineSwarm(socketPath: string): EngineSwarm {
   };
 }
 
-/** Reads the engine's own text: for some calls, dockerode reports every status 503 as "not part of a swarm". */
+/** For an error of `request`. dockerode's own methods report every status 503 as "not part of a swarm". */
 export function saysNoManager(reason: unknown): boolean {
-  const { json } = reason as { json?: { message?: unknown } | null };
-  return NO_MANAGER.test(String(json?.message));
+  return NO_MANAGER.test(String(reason));
 }
 
 interface ListedNode {

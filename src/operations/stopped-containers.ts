@@ -23,7 +23,7 @@ import type { VolumeRecords } from '../volumes/records/volume-records.js';
 export interface StoppedContainersDeps {
   readonly engine: Pick<
     Engine,
-    'runningUsers' | 'followersOf' | 'stopContainer' | 'startContainer' | 'inspectContainer'
+    'runningUsers' | 'followersOf' | 'stopContainer' | 'startContainer' | 'containerState'
   >;
   readonly records: Pick<VolumeRecords, 'current' | 'fetch' | 'readableVolume'>;
   /** Lists the stopped containers. It exists only while there are any. */
@@ -208,7 +208,7 @@ export class StoppedContainers {
 
   async #noteFailedStart(container: Stopped, err: AppError): Promise<string | null> {
     const { id, name } = container;
-    const state = await this.#deps.engine.inspectContainer(this.#ctx, id);
+    const state = await this.#deps.engine.containerState(this.#ctx, id);
     const isDown = state !== null && state.state !== 'running';
     // A volume, another container or the engine itself may be available a moment later.
     const mayPass = isDown && (state.failure !== null || err.code === 'unavailable');

@@ -14,7 +14,6 @@ import type { Jobs } from '../dataplane/jobs/jobs.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Store } from '../dataplane/pools/pool.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
-import type { DockerVolumes } from '../docker/docker-volumes.js';
 import type { Engine } from '../docker/engine.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import type { Operations } from '../operations/operations.js';
@@ -42,7 +41,6 @@ export interface Core {
   readonly config: Config;
   readonly paths: HostPaths;
   readonly engine: Engine;
-  readonly dockerVolumes: DockerVolumes;
   readonly jobs: Jobs;
   readonly disks: DiskWatch;
   readonly events: OwnEvents;

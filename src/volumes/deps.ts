@@ -70,7 +70,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
     | 'volumesBeside'
     | 'mountsOf'
     | 'stoppedContainers'
-    | 'inspectContainer'
+    | 'containerState'
     | 'startContainer'
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;

@@ -1,22 +1,25 @@
-/** What a `ProjectEngine` must do. project-engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with Docker. */
+/** What a `DockerClient` must do. engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with Docker. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { ProjectEngine } from '../../src/docker/project-engine.js';
-import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
-import { asObject, asText, type JsonObject } from '../../src/lib/json.js';
+import type { DockerClient, Filters } from '../../src/docker/client.js';
+import { runningContainerOf } from '../../src/docker/container-state.js';
+import { nameOf } from '../../src/docker/containers.js';
+import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import type { JsonObject } from '../../src/lib/json.js';
+import { saveContainer } from '../../src/services/projects/saved-container.js';
 
 /** An engine that may have the objects of earlier tests. */
 export interface EngineUnderTest {
-  readonly engine: ProjectEngine;
+  readonly engine: DockerClient;
   /** The tag of an image with `sleep`. */
   readonly image: string;
 }
 
 const CONFLICT = { code: 'conflict' };
 
-export function describeProjectEngine(title: string, ctx: Ctx, start: () => EngineUnderTest): void {
-  describe(`the project engine ${title}`, () => {
-    let engine: ProjectEngine;
+export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnderTest): void {
+  describe(`the engine ${title}`, () => {
+    let engine: DockerClient;
     let image: string;
     /** The name of this test's project, and of its objects. */
     let name: string;
@@ -35,8 +38,8 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
         StopTimeout: 0,
         ...more,
       });
-    const inspectContainer = async () => asObject(await engine.inspect(ctx, 'containers', name));
-    const isRunning = async () => asObject((await inspectContainer())['State'])['Running'];
+    const inspectContainer = async () => (await engine.inspect(ctx, 'containers', name))!;
+    const isRunning = async () => (await inspectContainer()).State.Running;
 
     it.each(['containers', 'images', 'networks', 'volumes'] as const)(
       'finds no missing %s, and counts them as removed',
@@ -50,24 +53,104 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
       const Labels = { [PROJECT_LABEL]: name };
       await engine.create(ctx, 'volumes', name, { Labels });
       await createContainer({ Labels });
-      expect(await engine.labeledContainers(ctx, name)).toEqual([(await inspectContainer())['Id']]);
+      expect(await engine.labeledContainers(ctx, name)).toEqual([(await inspectContainer()).Id]);
       expect(await engine.labeledVolumes(ctx, name)).toEqual([name]);
       expect(await engine.labeledContainers(ctx, 'shop')).toEqual([]);
       expect(await engine.labeledVolumes(ctx, 'shop')).toEqual([]);
     });
 
+    it('lists stopped containers, and applies the filters for labels and states', async () => {
+      await createContainer({ Labels: { [name]: 'yes' } });
+      const namesWith = async (filters: Filters) =>
+        (await engine.list(ctx, 'containers', { label: [name], ...filters })).map(nameOf);
+      expect(await namesWith({})).toEqual([name]);
+      expect(await namesWith({ label: [`${name}=no`] })).toEqual([]);
+      expect(await namesWith({ status: ['running'] })).toEqual([]);
+      await engine.startContainer(ctx, name);
+      expect(await namesWith({ status: ['running'] })).toEqual([name]);
+    });
+
+    it('tells the state of a container, its project, and what it mounts of the host', async () => {
+      await createContainer({ Labels: { [PROJECT_LABEL]: name }, HostConfig: { Binds: ['/etc:/host:ro'] } });
+      const { Id: id, Mounts } = await inspectContainer();
+      expect(Mounts).toMatchObject([{ Type: 'bind', Source: '/etc', Destination: '/host', RW: false }]);
+      expect(await engine.userContainers(ctx)).toContainEqual({
+        id,
+        name,
+        image,
+        volumes: [],
+        project: name,
+      });
+      expect(await engine.stoppedContainers(ctx)).toContainEqual({ id, volumes: [] });
+      expect(await engine.mountedPaths(ctx)).not.toContain('/etc');
+      await engine.startContainer(ctx, name);
+      expect(await engine.containerState(ctx, name)).toMatchObject({ id, state: 'running', error: '' });
+      expect(await engine.mountedPaths(ctx)).toContain('/etc');
+    });
+
+    it('finds the containers that share a namespace with another one', async () => {
+      await createContainer();
+      await engine.startContainer(ctx, name);
+      const owner = runningContainerOf(await inspectContainer());
+      name += '-sidecar';
+      await createContainer({ HostConfig: { NetworkMode: `container:${owner.id}` } });
+      expect(await engine.followersOf(ctx, [owner])).toEqual([]);
+      await engine.startContainer(ctx, name);
+      expect(await engine.followersOf(ctx, [owner])).toMatchObject([{ name }]);
+    });
+
+    it('does not take a local volume for one of the plugin', async () => {
+      await engine.create(ctx, 'volumes', name, { Labels: { [PROJECT_LABEL]: name } });
+      await createContainer({ HostConfig: { Binds: [`${name}:/data`] } });
+      await engine.startContainer(ctx, name);
+      expect((await engine.localVolumes(ctx)).get(name)).toMatchObject({ project: name });
+      expect(await engine.volumeUsers(ctx, name, 'all')).toEqual([]);
+      expect(await engine.runningUsers(ctx, [name])).toEqual([]);
+    });
+
+    it('keeps the settings of a container that the plugin does not read', async () => {
+      const settings = {
+        Env: ['PATH=/bin:/usr/bin'],
+        StopSignal: 'SIGINT',
+        HostConfig: { ShmSize: 2 ** 20 },
+      };
+      await createContainer(settings);
+      const { spec } = saveContainer(await inspectContainer());
+      await engine.remove(ctx, 'containers', name);
+      await engine.create(ctx, 'containers', name, spec);
+      const { Config, HostConfig } = await inspectContainer();
+      expect({ ...Config, HostConfig }).toMatchObject(settings);
+    });
+
+    it('runs a command in a container, and measures its memory', async () => {
+      await createContainer();
+      await engine.startContainer(ctx, name);
+      const { Id: container } = await inspectContainer();
+      expect(await engine.runInContainer(ctx, { container, text: 'true', user: '' })).toBe(0);
+      expect(await engine.usedMemoryBytes(ctx, container)).toBeGreaterThanOrEqual(0);
+    });
+
+    it('describes itself', async () => {
+      const { processors, runtimes, logDrivers } = await engine.info(ctx);
+      expect(processors).toBeGreaterThan(0);
+      expect(runtimes).toContain('runc');
+      expect(logDrivers).toContain('local');
+      expect(await engine.architecture(ctx)).toMatch(/^(amd|arm)64$/);
+      expect(await engine.list(ctx, 'plugins')).toEqual([]);
+    });
+
     it('repeats a start and a stop, and removes only a stopped container', async () => {
       await createContainer();
-      await engine.start(ctx, name);
-      await engine.start(ctx, name);
+      await engine.startContainer(ctx, name);
+      await engine.startContainer(ctx, name);
       await expect(engine.remove(ctx, 'containers', name)).rejects.toMatchObject(CONFLICT);
       expect(await isRunning()).toBe(true);
-      await engine.stop(ctx, name);
-      await engine.stop(ctx, name);
+      await engine.stopContainer(ctx, name);
+      await engine.stopContainer(ctx, name);
       expect(await isRunning()).toBe(false);
       await engine.remove(ctx, 'containers', name);
-      await engine.stop(ctx, name);
-      await expect(engine.start(ctx, name)).rejects.toMatchObject(CONFLICT);
+      await engine.stopContainer(ctx, name);
+      await expect(engine.startContainer(ctx, name)).rejects.toMatchObject(CONFLICT);
     });
 
     it('creates no container without its image, or with a name that is taken', async () => {
@@ -79,13 +162,13 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
     it('keeps the labels of a volume that is created again', async () => {
       await engine.create(ctx, 'volumes', name, { Labels: { age: 'old' } });
       await engine.create(ctx, 'volumes', name, { Labels: { age: 'new' } });
-      expect(labelsOf(asObject(await engine.inspect(ctx, 'volumes', name)))).toEqual({ age: 'old' });
+      expect((await engine.inspect(ctx, 'volumes', name))?.Labels).toEqual({ age: 'old' });
     });
 
     it('keeps a volume while a stopped container has it, and after the removal of that container', async () => {
       await engine.create(ctx, 'volumes', name, {});
       await createContainer({ HostConfig: { Binds: [`${name}:/data`] } });
-      expect((await inspectContainer())['Mounts']).toMatchObject([
+      expect((await inspectContainer()).Mounts).toMatchObject([
         { Type: 'volume', Name: name, Destination: '/data' },
       ]);
       await expect(engine.remove(ctx, 'volumes', name)).rejects.toMatchObject(CONFLICT);
@@ -98,7 +181,7 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
     it('removes a network or a tag, and not the running container with the same name', async () => {
       await engine.create(ctx, 'networks', name, {});
       await createContainer();
-      await engine.start(ctx, name);
+      await engine.startContainer(ctx, name);
       await engine.remove(ctx, 'networks', name);
       await engine.remove(ctx, 'images', name);
       expect(await engine.inspect(ctx, 'networks', name)).toBeNull();
@@ -107,7 +190,7 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
 
     it('finds a network by its whole name', async () => {
       await engine.create(ctx, 'networks', name, {});
-      const id = (await engine.inspect(ctx, 'networks', name))?.['Id'];
+      const id = (await engine.inspect(ctx, 'networks', name))?.Id;
       expect(await engine.networksNamed(ctx, name)).toEqual([{ id, isUsed: false }]);
       expect(await engine.networksNamed(ctx, 'shop')).toEqual([]);
     });
@@ -117,11 +200,11 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
       await createContainer();
       await engine.connect(ctx, name, name, {});
       await engine.remove(ctx, 'networks', name);
-      await expect(engine.start(ctx, name)).rejects.toMatchObject(CONFLICT);
+      await expect(engine.startContainer(ctx, name)).rejects.toMatchObject(CONFLICT);
     });
 
     it('gives an image a second tag, and removes only that', async () => {
-      const id = asText((await engine.inspect(ctx, 'images', image))?.['Id']);
+      const id = (await engine.inspect(ctx, 'images', image))!.Id;
       await engine.tag(ctx, id, `${name}:kept`);
       expect(await engine.tagsOf(ctx, name)).toEqual([`${name}:kept`]);
       expect(await engine.inspect(ctx, 'images', `${name}:kept`)).toMatchObject({ Id: id });
@@ -138,7 +221,7 @@ export function describeProjectEngine(title: string, ctx: Ctx, start: () => Engi
 
     it('changes the restart policy, and fails if the container is gone', async () => {
       await createContainer();
-      const id = asText((await inspectContainer())['Id']);
+      const id = (await inspectContainer()).Id;
       await engine.setRestartPolicy(ctx, id, { Name: 'always' });
       expect(await inspectContainer()).toMatchObject({ HostConfig: { RestartPolicy: { Name: 'always' } } });
       await engine.remove(ctx, 'containers', id);

@@ -1,9 +1,9 @@
-/** The fake engine of projects passes the suite of the real one. */
+/** The fake engine passes the suite of the real one. */
 import { MemoryEngine } from '../fakes/memory-engine.js';
 import { ctx } from '../fakes/volume-host.js';
-import { describeProjectEngine } from './engine-contract.js';
+import { describeEngine } from './engine-contract.js';
 
-describeProjectEngine('in memory', ctx, () => {
+describeEngine('in memory', ctx, () => {
   const engine = new MemoryEngine();
   engine.images.set('sha256:1', {});
   engine.tags.set('app:1', 'sha256:1');

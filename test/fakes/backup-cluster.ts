@@ -10,7 +10,6 @@ import { Notifications } from '../../src/services/backups/watch/notifications.js
 import { Reports } from '../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../src/context.js';
 import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
-import type { ProjectEngine } from '../../src/docker/project-engine.js';
 import type { ComposeSource } from '../../src/lib/compose-source.js';
 import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
@@ -19,6 +18,8 @@ import { VolumeUsers } from '../../src/operations/volume-users.js';
 import type { ProjectView } from '../../src/services/projects/project-requests.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../src/cluster/state/records.js';
+import type { DockerClient } from '../../src/docker/client.js';
+import { type Collection, parseInspection } from '../../src/docker/shapes.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';
@@ -111,12 +112,7 @@ export class BackupCluster extends UndoCluster {
       snapshots: built.service,
       privateSnapshots: built.privateSnapshots,
       users: new VolumeUsers(parts),
-      containers: { ...this.engineOf(node), containers: () => Promise.resolve(this.#listed(node)) },
       engine: this.#projectEngine(node),
-      runInContainer: (_ctx, { container, text, user }) => {
-        this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
-        return Promise.resolve(text === 'false' ? 1 : 0);
-      },
       projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
       jobs: { run: (_ctx, job) => Promise.resolve().then(() => this.#readFiles(job)) },
       maxHoldMs: 30_000,
@@ -176,33 +172,46 @@ export class BackupCluster extends UndoCluster {
       });
   }
 
-  #projectEngine(node: string): ProjectEngine {
-    return stub<ProjectEngine>({
+  #projectEngine(node: string): DockerClient {
+    const inspect: DockerClient['inspect'] = async (_ctx, kind, key) => {
+      const found = await this.#answer(node, kind, key);
+      return found && parseInspection(kind, found);
+    };
+    return stub<DockerClient>({
+      ...this.engineOf(node),
+      userContainers: () => Promise.resolve(this.#listed(node)),
+      imageInspector: (ctx) => (id) => inspect(ctx, 'images', id),
+      runInContainer: (_ctx, { container, text, user }) => {
+        this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
+        return Promise.resolve(text === 'false' ? 1 : 0);
+      },
       labeledVolumes: (_ctx, name) =>
         Promise.resolve(this.volumeLabels[PROJECT_LABEL] === name ? ['db'] : []),
       labeledContainers: (_ctx, name) =>
         Promise.resolve(this.#listed(node).flatMap(({ id, project }) => (project === name ? id : []))),
-      inspect: async (_ctx, kind, key): Promise<JsonObject | null> => {
-        if (kind === 'images' && !this.hasImage) return null;
-        if (kind === 'images') return { Config: { Labels: this.imageLabels }, RepoDigests: ['app@sha256:1'] };
-        if (kind === 'volumes')
-          return {
-            Driver: 'openebs',
-            Labels: { host: node, ...this.volumeLabels },
-            Status: { id: (await this.read(key))?.id },
-            ...this.volumeFields,
-          };
-        const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
-        return {
-          Id: key,
-          Name: key,
-          Image: 'sha256:2',
-          Config,
-          HostConfig: { Binds: this.binds.map((file) => `${file}:/bound`) },
-          Mounts: [{ Name: this.containers.get(key)?.volume }],
-        };
-      },
+      inspect,
     });
+  }
+
+  async #answer(node: string, kind: Collection, key: string): Promise<JsonObject | null> {
+    if (kind === 'images' && !this.hasImage) return null;
+    if (kind === 'images') return { Config: { Labels: this.imageLabels }, RepoDigests: ['app@sha256:1'] };
+    if (kind === 'volumes')
+      return {
+        Driver: 'openebs',
+        Labels: { host: node, ...this.volumeLabels },
+        Status: { id: (await this.read(key))?.id },
+        ...this.volumeFields,
+      };
+    const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
+    return {
+      Id: key,
+      Name: key,
+      Image: 'sha256:2',
+      Config,
+      HostConfig: { Binds: this.binds.map((file) => `${file}:/bound`) },
+      Mounts: [{ Name: this.containers.get(key)?.volume }],
+    };
   }
 
   /** Answers like the program in making/host-files.ts. */

@@ -1,17 +1,15 @@
 /** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
 import type { Ctx } from '../../src/context.js';
-import type { ListedContainer } from '../../src/docker/containers.js';
-import type { DockerVolumes, ListedVolume, VolumeMetadata } from '../../src/docker/docker-volumes.js';
-import type { ObjectKind } from '../../src/docker/project-engine.js';
+import type { VolumeMetadata } from '../../src/docker/client.js';
+import type { Collection } from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';
 import type { Directories } from '../../src/services/imports/directories.js';
 import { Imports } from '../../src/services/imports/imports.js';
 import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
-import { stub } from '../support/stub.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
-import { MemoryEngine } from './memory-engine.js';
+import { type FakeContainer, MemoryEngine } from './memory-engine.js';
 import type { PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
 
@@ -25,21 +23,42 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
+  /** Returns the names of the plugin's volumes. */
+  pluginVolumes: () => string[] = () => [];
+  /** What Docker has learned about the plugin's volumes. */
+  readonly registered = new Map<string, VolumeMetadata>();
 
-  override async inspect(ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
-    const inspected = await super.inspect(ctx, kind, key);
-    if (inspected === null || kind !== 'containers') return inspected;
-    const locals = this.#locals.get(asText(inspected['Id'])) ?? [];
-    const binds = asList(asObject(inspected['HostConfig'])['Binds']).map((bind) => asText(bind).split(':'));
-    const withDriver = (mount: JsonObject, index: number) => {
-      const [source = '', , mode] = binds[index]!;
-      const Source = source.startsWith('/') ? source : directoryOf(source);
-      return { ...mount, Source, RW: mode !== 'ro', Driver: locals.includes(source) ? 'local' : 'openebs' };
-    };
-    return { ...inspected, Mounts: asList(inspected['Mounts']).map(asObject).map(withDriver) };
+  protected override mountsOf(container: FakeContainer): JsonObject[] {
+    const locals = this.#locals.get(container.id) ?? [];
+    return super.mountsOf(container).map((mount) => {
+      const name = asText(mount['Name']);
+      if (name === '') return mount;
+      return { ...mount, Source: directoryOf(name), Driver: locals.includes(name) ? 'local' : 'openebs' };
+    });
   }
 
-  override async create(ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
+  protected override listedVolumes(): JsonObject[] {
+    const locals = Array.from(this.volumes, ([Name, volume]) => ({
+      ...volume,
+      Name,
+      Driver: 'local',
+      Mountpoint: directoryOf(Name),
+    }));
+    const others = this.pluginVolumes()
+      .filter((name) => !this.volumes.has(name))
+      .map((Name) => {
+        const { labels, options } = this.registered.get(Name) ?? {};
+        return { Name, Driver: 'openebs', Labels: labels, Options: options };
+      });
+    return [...locals, ...others];
+  }
+
+  override registerVolume(_ctx: unknown, name: string, metadata: VolumeMetadata): Promise<void> {
+    this.registered.set(name, metadata);
+    return Promise.resolve();
+  }
+
+  override async create(ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
     await super.create(ctx, kind, name, spec);
     if (kind === 'volumes') this.putAnother(directoryOf(name), '');
     if (kind !== 'containers') return;
@@ -48,7 +67,7 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
     this.#locals.set(this.containers.get(name)!.id, locals);
   }
 
-  override async remove(ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
+  override async remove(ctx: unknown, kind: Collection, key: string): Promise<void> {
     if (kind !== 'volumes') return super.remove(ctx, kind, key);
     if ([...this.containers.keys()].some((name) => this.localsOf(name).includes(key)))
       throw new AppError('conflict', `volume ${key} is in use`);
@@ -56,10 +75,10 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
     this.directories.delete(directoryOf(key));
   }
 
-  override async start(ctx: unknown, name: string): Promise<void> {
+  override async startContainer(ctx: unknown, name: string): Promise<void> {
     if (this.localsOf(name).some((volume) => !this.directories.has(directoryOf(volume))))
       throw new AppError('conflict', 'no such file or directory');
-    await super.start(ctx, name);
+    await super.startContainer(ctx, name);
   }
 
   /** Puts a new directory at a path. */
@@ -77,8 +96,7 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
 /** Host one imports. */
 export class ImportHost extends UndoCluster {
   readonly engine = new LocalVolumesEngine();
-  /** What Docker has learned about the plugin's volumes. */
-  readonly registered = new Map<string, VolumeMetadata>();
+  readonly registered = this.engine.registered;
   /** Called before each job. It can throw, as a job that cannot start. */
   beforeJob: (job: keyof Directories) => void = () => undefined;
   /** Awaited after each job, with the name of its method. It can reject, as a job that fails. */
@@ -96,46 +114,15 @@ export class ImportHost extends UndoCluster {
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     if (parts.node !== 'one') return kinds;
-    const listed = () => [...this.engine.containers.values()].map(({ id }) => stub<ListedContainer>({ id }));
+    this.engine.pluginVolumes = () => parts.records.volumes().map(({ name }) => name);
     const imports = new Imports({
       ...parts,
       engine: this.engine,
-      containers: { containers: () => Promise.resolve(listed()) },
-      dockerVolumes: this.#dockerVolumes(parts),
       populator: this.undo('one').populator,
       directoriesOf: () => this.#directories(),
     });
     this.#imports.set(parts.node, imports);
     return [...kinds, imports.kind];
-  }
-
-  #dockerVolumes({ records }: PluginParts): DockerVolumes {
-    const list = (): ListedVolume[] => [
-      ...Array.from(this.engine.volumes, ([name, { Labels = {}, Options = {} }]) => ({
-        name,
-        driver: 'local',
-        directory: directoryOf(name),
-        labels: Labels as Record<string, string>,
-        options: Options as Record<string, string>,
-      })),
-      ...records
-        .volumes()
-        .filter(({ name }) => !this.engine.volumes.has(name))
-        .map(({ name }) => {
-          return {
-            name,
-            driver: 'openebs',
-            directory: '',
-            labels: {},
-            options: {},
-            ...this.registered.get(name),
-          };
-        }),
-    ];
-    return {
-      list: () => Promise.resolve(list()),
-      register: (_ctx, name, metadata) => Promise.resolve(void this.registered.set(name, metadata)),
-    };
   }
 
   #directories(): Directories {

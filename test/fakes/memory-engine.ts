@@ -1,15 +1,29 @@
-/** An engine in memory for the containers, images, networks and volumes of Compose projects. It passes contract/engine-contract.ts. */
+/** A Docker engine in memory. It passes contract/engine-contract.ts. */
 import { createHash } from 'node:crypto';
-import type { NamedNetwork, ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
+import type { EngineInfo } from '../../src/docker/about-engine.js';
+import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
+import { endpointsOf } from '../../src/docker/container-spec.js';
+import {
+  type Collection,
+  type Container,
+  containerShape,
+  type ContainerSpec,
+  containerSpecShape,
+  type Inspection,
+  parseInspection,
+  parseList,
+  type RestartPolicy,
+  type Summary,
+} from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';
-import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
+import { labelsOf } from '../../src/lib/container-labels.js';
+import { asObject, asText, type JsonObject } from '../../src/lib/json.js';
 
 export interface FakeContainer {
   readonly id: string;
   readonly name: string;
   readonly imageId: string;
-  spec: JsonObject;
+  spec: ContainerSpec;
   readonly networks: Map<string, unknown>;
   isRunning: boolean;
   /** RFC 3339. */
@@ -19,7 +33,7 @@ export interface FakeContainer {
 /** Counts for all engines, so that two of them never choose the same ID. */
 let created = 0;
 
-export class MemoryEngine implements ProjectEngine {
+export class MemoryEngine extends DockerClient {
   readonly containers = new Map<string, FakeContainer>();
   /** ID -> labels */
   readonly images = new Map<string, JsonObject>();
@@ -40,27 +54,45 @@ export class MemoryEngine implements ProjectEngine {
   readonly imageFacts = new Map<string, JsonObject>();
   /** Name -> fields that replace those in the inspection of a container. */
   readonly troubles = new Map<string, JsonObject>();
+  /** The engine's own properties. */
+  about: EngineInfo = {
+    id: 'engine',
+    hostname: 'host',
+    version: '28.0.0',
+    labels: {},
+    facts: {},
+    dataRoot: '/var/lib/docker',
+    processors: 4,
+    runtimes: ['runc'],
+    logDrivers: ['local'],
+    nowMs: 0,
+  };
   /** Called before each change. */
   onChange: (change: string) => void = () => undefined;
 
-  labeledContainers(_ctx: unknown, project: string): Promise<string[]> {
-    const found = [...this.containers.values()].filter(
-      ({ spec }) => labelsOf(spec)[PROJECT_LABEL] === project,
-    );
-    return Promise.resolve(found.map(({ id }) => id));
+  info(): Promise<EngineInfo> {
+    return Promise.resolve(this.about);
   }
 
-  labeledVolumes(_ctx: unknown, project: string): Promise<string[]> {
-    const found = [...this.volumes].filter(([, volume]) => labelsOf(volume)[PROJECT_LABEL] === project);
-    return Promise.resolve(found.map(([name]) => name));
+  architecture(): Promise<string> {
+    return Promise.resolve('amd64');
   }
 
-  tagsOf(_ctx: unknown, repository: string): Promise<string[]> {
-    return Promise.resolve([...this.tags.keys()].filter((tag) => tag.startsWith(`${repository}:`)));
+  list<Of extends Collection>(_ctx: unknown, collection: Of, filters: Filters = {}): Promise<Summary<Of>[]> {
+    const found = this.#summaries(collection).filter((one) => matches(one, filters));
+    return Promise.resolve(parseList(collection, collection === 'volumes' ? { Volumes: found } : found));
   }
 
-  networksNamed(_ctx: unknown, name: string): Promise<NamedNetwork[]> {
-    return Promise.resolve(this.#networksNamed(name));
+  #summaries(collection: Collection): JsonObject[] {
+    if (collection === 'containers')
+      return [...this.containers.values()].map((one) => summaryOf(this.#inspection(one)));
+    if (collection === 'images') return [...this.tags].map(([tag, Id]) => ({ Id, RepoTags: [tag] }));
+    if (collection === 'networks') return [...this.networks.values()];
+    return collection === 'volumes' ? this.listedVolumes() : [];
+  }
+
+  protected listedVolumes(): JsonObject[] {
+    return Array.from(this.volumes, ([Name, volume]) => ({ ...volume, Name }));
   }
 
   /** Runs a call after the driver has denied a volume. */
@@ -69,27 +101,28 @@ export class MemoryEngine implements ProjectEngine {
     return call();
   }
 
-  inspect(_ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
+  inspect<Of extends Collection>(_ctx: unknown, kind: Of, key: string): Promise<Inspection<Of> | null> {
     if (kind === 'volumes' && this.volumes.get(key)?.['Driver'] === 'openebs' && this.isGone(key))
       this.volumes.delete(key);
     const imageId = this.tags.get(key) ?? key;
     const [container, volume] = [this.#container(key), this.volumes.get(key)];
     const found = {
-      containers: container && { ...inspectionOf(container), ...this.troubles.get(container.name) },
-      images: this.images.has(imageId) ? this.#image(imageId) : null,
+      containers: container && this.#inspection(container),
+      images: this.images.has(imageId) ? this.#image(imageId) : undefined,
       networks: this.#network(key),
+      plugins: undefined,
       volumes: volume && { ...volume, Status: this.statusOf(key) },
-    };
-    return Promise.resolve(found[kind] ?? null);
+    }[kind];
+    return Promise.resolve(found ? parseInspection(kind, found) : null);
   }
 
-  async remove(_ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
+  async remove(_ctx: unknown, kind: Collection, key: string): Promise<void> {
     const container = kind === 'containers' ? this.#container(key) : undefined;
     const network = kind === 'networks' ? this.#network(key) : undefined;
     const name = container?.name ?? asText(network?.['Name'] ?? key);
     await this.#change(`remove ${name}`);
     if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
-    const mounts = [...this.containers.values()].flatMap(mountsOf);
+    const mounts = [...this.containers.values()].flatMap((one) => this.mountsOf(one));
     if (kind === 'volumes' && mounts.some(({ Name }) => Name === key))
       throw new AppError('conflict', `volume ${key} is in use`);
     if (kind === 'containers') this.containers.delete(name);
@@ -98,19 +131,26 @@ export class MemoryEngine implements ProjectEngine {
     if (kind === 'images') this.tags.delete(key);
   }
 
-  async create(_ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
+  async create(_ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
     await this.#change(`create ${name}`);
     created += 1;
     const id = createHash('sha256').update(String(created)).digest('hex');
-    if (kind === 'volumes' && !this.volumes.has(name)) this.volumes.set(name, { ...spec, Name: name });
+    if (kind === 'volumes' && !this.volumes.has(name))
+      this.volumes.set(name, { Driver: 'local', ...spec, Name: name });
     if (kind === 'networks')
-      this.networks.set(this.networks.has(name) ? id : name, { ...spec, Id: id, Name: name });
+      this.networks.set(this.networks.has(name) ? id : name, {
+        ...spec,
+        Id: id,
+        Name: name,
+        Created: new Date(created * 1000).toISOString(),
+      });
     if (kind !== 'containers') return;
     const imageId = this.tags.get(asText(spec['Image'])) ?? asText(spec['Image']);
     if (!this.images.has(imageId) || this.containers.has(name))
       throw new AppError('conflict', `cannot create ${name}`);
-    const networks = new Map(Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])));
-    this.containers.set(name, { id, name, imageId, spec, networks, isRunning: false });
+    const parsed = containerSpecShape.parse(spec);
+    const networks = new Map(Object.entries(endpointsOf(parsed)));
+    this.containers.set(name, { id, name, imageId, spec: parsed, networks, isRunning: false });
   }
 
   async tag(_ctx: unknown, imageId: string, reference: string): Promise<void> {
@@ -132,28 +172,40 @@ export class MemoryEngine implements ProjectEngine {
     return this.#change(`write ${path} in ${name}`);
   }
 
-  async setRestartPolicy(_ctx: unknown, id: string, RestartPolicy: JsonObject): Promise<void> {
+  async setRestartPolicy(_ctx: unknown, id: string, RestartPolicy: RestartPolicy): Promise<void> {
     const container = this.#existing(id);
-    await this.#change(`restart ${container.name} ${asText(RestartPolicy['Name'])}`);
-    const HostConfig = { ...asObject(container.spec['HostConfig']), RestartPolicy };
+    await this.#change(`restart ${container.name} ${RestartPolicy.Name ?? ''}`);
+    const HostConfig = { ...container.spec.HostConfig, RestartPolicy };
     container.spec = { ...container.spec, HostConfig };
   }
 
-  async start(_ctx: unknown, name: string): Promise<void> {
+  async startContainer(_ctx: unknown, name: string): Promise<void> {
     await this.#change(`start ${name}`);
     const container = this.#existing(name);
     for (const network of container.networks.keys()) {
-      const { length } = this.#networksNamed(network);
+      const { length } = [...this.networks.values()].filter(({ Name }) => Name === network);
       if (length !== 1)
         throw new AppError('conflict', `network ${network} ${length === 0 ? 'not found' : 'is ambiguous'}`);
     }
     container.isRunning = true;
   }
 
-  async stop(_ctx: unknown, name: string): Promise<void> {
+  async stopContainer(_ctx: unknown, name: string): Promise<void> {
     await this.#change(`stop ${name}`);
     const container = this.#container(name);
     if (container) container.isRunning = false;
+  }
+
+  runInContainer(): Promise<number | null> {
+    return Promise.resolve(0);
+  }
+
+  usedMemoryBytes(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
+  registerVolume(ctx: unknown, name: string, { labels, options }: VolumeMetadata): Promise<void> {
+    return this.create(ctx, 'volumes', name, { Driver: 'openebs', Labels: labels, DriverOpts: options });
   }
 
   /** Deletes the images that have no tag and no container, as `docker image prune` does. */
@@ -168,7 +220,9 @@ export class MemoryEngine implements ProjectEngine {
   /** The names of the containers that mount a volume; by default only of those that run. */
   usersOf(volume: string, withStopped = false): string[] {
     const counted = [...this.containers.values()].filter(({ isRunning }) => isRunning || withStopped);
-    return counted.filter((one) => mountsOf(one).some(({ Name }) => Name === volume)).map(({ name }) => name);
+    return counted
+      .filter((one) => this.mountsOf(one).some(({ Name }) => Name === volume))
+      .map(({ name }) => name);
   }
 
   #image(id: string): JsonObject {
@@ -190,20 +244,38 @@ export class MemoryEngine implements ProjectEngine {
     return container;
   }
 
+  /** Of several networks with this name, the first one that a container uses. */
   #network(key: string): JsonObject | undefined {
-    const id = this.#networksNamed(key)[0]?.id ?? key;
-    return [...this.networks.values()].find(({ Id }) => Id === id);
+    const endpoints = [...this.containers.values()].flatMap(({ networks }) => [...networks.values()]);
+    const found = [...this.networks.values()].filter(({ Id, Name }) => Id === key || Name === key);
+    return found.find(({ Id }) => endpoints.some((one) => asObject(one)['NetworkID'] === Id)) ?? found[0];
   }
 
-  #networksNamed(name: string): NamedNetwork[] {
-    const endpoints = [...this.containers.values()].flatMap(({ networks }) => [...networks.values()]);
-    return [...this.networks.values()]
-      .filter(({ Name }) => Name === name)
-      .map(({ Id }) => ({
-        id: asText(Id),
-        isUsed: endpoints.some((one) => asObject(one)['NetworkID'] === Id),
-      }))
-      .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
+  protected mountsOf({ spec }: FakeContainer): JsonObject[] {
+    return (spec.HostConfig?.Binds ?? []).map((bind) => {
+      const [source = '', Destination, mode] = bind.split(':');
+      const RW = mode !== 'ro';
+      if (source.startsWith('/')) return { Type: 'bind', Source: source, Destination, RW };
+      const Driver = this.volumes.get(source)?.['Driver'] ?? 'openebs';
+      return { Type: 'volume', Name: source, Driver, Destination, RW };
+    });
+  }
+
+  #inspection(container: FakeContainer): Container {
+    const { id, name, imageId, spec, networks, isRunning } = container;
+    const { HostConfig, NetworkingConfig, ...Config } = spec;
+    return containerShape.parse({
+      Id: id,
+      Name: `/${name}`,
+      Created: '2026-01-01T00:00:00Z',
+      Image: imageId,
+      State: { Running: isRunning, FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z' },
+      Config,
+      HostConfig,
+      Mounts: this.mountsOf(container),
+      NetworkSettings: { Networks: Object.fromEntries(networks) },
+      ...this.troubles.get(name),
+    });
   }
 
   #change(change: string): Promise<void> {
@@ -214,27 +286,28 @@ export class MemoryEngine implements ProjectEngine {
   }
 }
 
-function mountsOf({ spec }: FakeContainer): JsonObject[] {
-  return asList(asObject(spec['HostConfig'])['Binds']).map((bind) => {
-    const [source = '', Destination] = asText(bind).split(':');
-    return source.startsWith('/')
-      ? { Type: 'bind', Destination }
-      : { Type: 'volume', Name: source, Destination };
-  });
+function summaryOf({ Id, Name, Image, Config, State, Mounts, NetworkSettings }: Container): JsonObject {
+  const status = State.Running ? 'running' : 'exited';
+  return {
+    Id,
+    Names: [Name],
+    Image: Config.Image,
+    ImageID: Image,
+    Labels: Config.Labels,
+    State: State.Restarting ? 'restarting' : status,
+    Mounts,
+    NetworkSettings,
+  };
 }
 
-function inspectionOf(container: FakeContainer): JsonObject {
-  const { id, name, imageId, spec, networks, isRunning } = container;
-  const { HostConfig, NetworkingConfig, ...Config } = spec;
-  return {
-    Id: id,
-    Name: `/${name}`,
-    Created: '2026-01-01T00:00:00Z',
-    Image: imageId,
-    State: { Running: isRunning, FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z' },
-    Config,
-    HostConfig,
-    Mounts: mountsOf(container),
-    NetworkSettings: { Networks: Object.fromEntries(networks) },
-  };
+/** Ignores the filters that callers must check again anyway, because Docker also finds similar names. */
+function matches(summary: JsonObject, { driver, label = [], status }: Filters): boolean {
+  const labels = labelsOf(summary);
+  return (
+    (driver?.includes(asText(summary['Driver'])) ?? true) &&
+    (status?.includes(asText(summary['State'])) ?? true) &&
+    label
+      .map((pair) => pair.split('='))
+      .every(([name = '', value]) => (value === undefined ? name in labels : labels[name] === value))
+  );
 }

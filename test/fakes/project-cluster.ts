@@ -2,7 +2,6 @@
 import { onTestFinished } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../src/context.js';
-import type { ProjectEngine } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
 import { asObject } from '../../src/lib/json.js';
 import type { LinkCalls } from '../../src/cluster/link/link.js';
@@ -16,6 +15,7 @@ import { ProjectMoves } from '../../src/services/projects/move/project-moves.js'
 import type { ProjectHosts } from '../../src/services/projects/sending/project-hosts.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records, type VolumeRecord } from '../../src/cluster/state/records.js';
+import type { DockerClient } from '../../src/docker/client.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { activeReplica, storingNode } from '../../src/volumes/records/volume.js';
 import { createMemoryState } from './memory-state.js';
@@ -208,9 +208,9 @@ export class ProjectCluster {
         return Promise.resolve({ nodes, failures: [] });
       },
       engineOf: (node) =>
-        new Proxy<ProjectEngine>(this[node as Node].engine, {
+        new Proxy<DockerClient>(this[node as Node].engine, {
           get:
-            (_engine, method: keyof ProjectEngine) =>
+            (_engine, method: keyof DockerClient) =>
             async (...args: unknown[]): Promise<unknown> => {
               const { engine } = await Promise.resolve(this.#reach(node));
               return Reflect.apply(engine[method].bind(engine), undefined, args) as unknown;

@@ -154,7 +154,7 @@ export class ProjectHost {
         await this.#createContainer(service, definition);
         created.push(name);
       }
-      await this.engine.start(ctx, name);
+      await this.engine.startContainer(ctx, name);
     }
     return created;
   }
@@ -286,10 +286,6 @@ export class ProjectHost {
       events: { note: (event) => void this.events.push(event) },
       engine: this.engine,
       files: new ManifestFiles(this.directory),
-      containers: {
-        containers: () => Promise.resolve([]),
-        volumeUsers: (_ctx, volume, which) => Promise.resolve(this.engine.usersOf(volume, which === 'all')),
-      },
       snapshots: {
         estimate: (_ctx, { length }) =>
           Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: length * this.holdMs }),

@@ -13,7 +13,7 @@ import { parseCommandLine } from '../../src/cli/command-line/parser.js';
 import type { CommandContext, Output } from '../../src/cli/command.js';
 import type { Ctx } from '../../src/context.js';
 import type { Job } from '../../src/dataplane/jobs/jobs.js';
-import type { VolumeMetadata } from '../../src/docker/docker-volumes.js';
+import type { VolumeMetadata } from '../../src/docker/client.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import { stub } from '../support/stub.js';
@@ -120,7 +120,7 @@ export class RestoreCluster extends UndoCluster {
       populator,
       users,
       jobs: { run },
-      dockerVolumes: { register },
+      engine: { registerVolume: register },
       restic: this.restic,
       repositories: fakeRepositories(),
       notifications: new Notifications(this.memory),

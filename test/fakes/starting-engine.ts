@@ -1,16 +1,17 @@
 /** An engine that starts containers as Docker does: it needs their dependencies, mounts their volumes, and keeps the last error. */
-import type Docker from 'dockerode';
-import { DockerEngine } from '../../src/docker/engine.js';
+import type { DockerClient } from '../../src/docker/client.js';
+import { type HostConfig, parseInspection, parseList } from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';
+import { unlessAborted } from '../../src/lib/sleep.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
-import { packedImage } from './engine-server.js';
+import { MemoryEngine } from './memory-engine.js';
 import { ctx, type VolumeProcess } from './volume-host.js';
 
 export interface FakeContainer {
   readonly name: string;
   volumes: readonly string[];
   policy: string;
-  hostConfig: Docker.HostConfig;
+  hostConfig: HostConfig;
   /** The container that `hostConfig` names. */
   needs: string | null;
   status: 'created' | 'running' | 'restarting' | 'exited';
@@ -28,28 +29,30 @@ export class StartingEngine {
   /** Names of the containers whose start never ends. */
   readonly hanging = new Set<string>();
 
-  /** What the plugin gets: the real client on top of this engine. */
+  /** What the plugin gets: the queries of the real client, on top of this engine. */
   client(): VolumeDeps['engine'] {
-    const docker = {
-      listContainers: ({ filters }: { readonly filters: { readonly status: readonly string[] } }) => {
+    const requests: Pick<DockerClient, 'list' | 'inspect' | 'startContainer'> = {
+      list: (_ctx, collection, filters) => {
         this.calls.push('list');
-        const found = [...this.containers.values()].filter(({ status }) => filters.status.includes(status));
+        const found = [...this.containers.values()]
+          .filter(({ status }) => filters?.['status']?.includes(status))
+          .map((one) => ({ Id: one.name, Names: [`/${one.name}`], Mounts: mountsOf(one) }));
+        return Promise.resolve(parseList(collection, found));
+      },
+      inspect: (_ctx, collection, name) => {
+        this.calls.push(`inspect ${name}`);
         return Promise.resolve(
-          found.map((one) => ({ Id: one.name, Names: [`/${one.name}`], Mounts: mountsOf(one) })),
+          this.containers.has(name) ? parseInspection(collection, this.#inspect(name)) : null,
         );
       },
-      getContainer: (name: string) => ({
-        inspect: () => Promise.resolve(this.#inspect(name)),
-        start: async () => {
-          this.calls.push(`start ${name}`);
-          if (this.hanging.has(name)) await new Promise(() => undefined);
-          if (!(await this.start(name))) throw Object.assign(new Error('failed'), { statusCode: 500 });
-        },
-      }),
+      startContainer: async ({ signal }, name) => {
+        this.calls.push(`start ${name}`);
+        if (this.hanging.has(name)) await unlessAborted(new Promise(() => undefined), signal);
+        if (!(await this.start(name))) throw new AppError('internal', `cannot start container ${name}`);
+      },
     };
-    // The cast: the plugin calls nothing else here.
-    const engine = new DockerEngine(docker as unknown as Docker, packedImage);
-    return Object.assign(engine, { answers: () => Promise.resolve(true) });
+    const ofHost = { answers: () => Promise.resolve(true), mountsOf: () => Promise.resolve(1) };
+    return Object.assign(new MemoryEngine(), requests, ofHost);
   }
 
   create(name: string, given: Partial<FakeContainer> = {}): void {
@@ -69,7 +72,7 @@ export class StartingEngine {
 
   get(name: string): FakeContainer {
     const found = this.containers.get(name);
-    if (!found) throw Object.assign(new Error('no such container'), { statusCode: 404 });
+    if (!found) throw new Error(`no such container: ${name}`);
     return found;
   }
 
@@ -113,7 +116,6 @@ export class StartingEngine {
   }
 
   #inspect(name: string): object {
-    this.calls.push(`inspect ${name}`);
     const container = this.get(name);
     const { status, error, startedAt, policy, hostConfig, created } = container;
     const Restarting = status === 'restarting';

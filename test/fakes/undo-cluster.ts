@@ -189,7 +189,7 @@ export class UndoCluster extends SnapshotCluster {
         this.actions.push(`start ${name}`);
         return this.#start(name);
       },
-      inspectContainer: (_ctx, name) => {
+      containerState: (_ctx, name) => {
         const container = this.containers.get(name);
         const state = container?.isRunning === true ? 'running' : 'stopped';
         const failure = container?.failure === 'mount' ? 'mount' : null;

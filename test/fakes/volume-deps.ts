@@ -21,7 +21,7 @@ export function engineWith(users: (volume: string) => string[]): VolumeDeps['eng
     volumesBeside: () => Promise.resolve(new Set()),
     mountsOf: () => Promise.resolve(1),
     stoppedContainers: () => Promise.resolve([]),
-    inspectContainer: () => Promise.resolve(null),
+    containerState: () => Promise.resolve(null),
     startContainer: () => Promise.resolve(),
   };
 }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { statusOf } from '../engines/docker-client.js';
 import type { Ctx } from '../../context.js';
+import { parseContainerSpec } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { type HttpAnswer, readText } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
@@ -87,7 +88,7 @@ export async function answerRequest(
 }
 
 async function explain(ctx: Ctx, api: CreationDeps, { query }: ApiRequest, body: string) {
-  const { host, why } = await explainHost(ctx, api, query.get('name') ?? '', asObject(parseJson(body)));
+  const { host, why } = await explainHost(ctx, api, query.get('name') ?? '', parseContainerSpec(body));
   return { status: 200, text: JSON.stringify({ host: host.name, why }) };
 }
 

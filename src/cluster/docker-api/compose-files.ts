@@ -8,7 +8,8 @@ import type { Ctx } from '../../context.js';
 import { composeSourceOf } from '../../lib/compose-source.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { splitPair } from '../../lib/text.js';
-import { type ContainerSpec, pathsOf, projectOf } from '../../docker/container-spec.js';
+import { pathsOf, projectOf } from '../../docker/container-spec.js';
+import type { ContainerSpec } from '../../docker/shapes.js';
 import type { HostFiles } from './host-files.js';
 
 /** The containers that will follow. */
@@ -38,7 +39,7 @@ export async function forecastFor(
   files: Pick<HostFiles, 'read'>,
   first: ContainerSpec,
 ): Promise<Forecast> {
-  const { directory, files: names } = composeSourceOf(asObject(first['Labels']));
+  const { directory, files: names } = composeSourceOf(first.Labels ?? {});
   if (directory === '') return NO_FORECAST;
   if (names.length === 0) return UNKNOWN;
   const project = { name: projectOf(first), directory };
@@ -137,7 +138,7 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
     .filter(([label]) => FORESEEN_LABELS.includes(label))
     .map(([label, value]) => [label, String(value)] as const);
   const { devices: reserved } = asObject(asObject(asObject(service['deploy'])['resources'])['reservations']);
-  const spec = {
+  const spec: ContainerSpec = {
     Labels: {
       ...Object.fromEntries(labels.filter(([, value]) => isLiteral(value))),
       'com.docker.compose.project': project.name,
@@ -148,7 +149,7 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
       Devices: listOf(service['devices']).map((device) => ({
         PathOnHost: asText(asObject(device)['source'] ?? device).split(':')[0],
       })),
-      DeviceRequests: 'gpus' in service ? [{}] : listOf(reserved),
+      DeviceRequests: 'gpus' in service ? [{}] : [...listOf(reserved)],
     },
     NetworkingConfig: { EndpointsConfig: Object.fromEntries(networks.map((network) => [network, {}])) },
   };

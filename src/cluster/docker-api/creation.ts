@@ -6,7 +6,7 @@ import { isOwnDriver } from '../../docker/containers.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
-import { type ContainerSpec, projectOf } from '../../docker/container-spec.js';
+import { parseContainerSpec, projectOf } from '../../docker/container-spec.js';
 import type { FormerContainers } from './former-containers.js';
 import { withoutHosts } from './host-suffixes.js';
 import type { Brought, Images } from './images.js';
@@ -36,7 +36,7 @@ export async function createObject(
   body: string,
 ): Promise<HttpAnswer> {
   const { client, projects } = deps;
-  const spec = asObject(parseJson(body));
+  const spec = parseContainerSpec(body);
   if (request.collection === 'containers') {
     const name = newNameIn(request);
     const create = () => createContainer(ctx, deps, request, { name, spec, body });
@@ -95,10 +95,12 @@ async function createContainer(
     isByCompose: isCompose(request),
   });
   if (name !== '' && !keepsName) await rejectTaken(ctx, deps, name, host);
-  const image = await images.bring(ctx, asText(spec['Image']), host, isDockerCommand(request));
-  const wanted = withImage(withoutHosts(spec), image);
+  const image = await images.bring(ctx, spec.Image ?? '', host, isDockerCommand(request));
+  // Not from `spec`, which lacks the fields that the engine has to reject.
+  const given = asObject(parseJson(body));
+  const wanted = withImage(withoutHosts(given), image);
   // Numbers in the body can be too long for JavaScript, so it is only changed if necessary.
-  const sent = isDeepStrictEqual(wanted, spec) ? body : JSON.stringify(wanted);
+  const sent = isDeepStrictEqual(wanted, given) ? body : JSON.stringify(wanted);
   const answer = await client.ask(ctx, host, toEngine(request, sent));
   if (answer.status !== 201) return answer;
   const created = asObject(parseJson(answer.text));
@@ -115,7 +117,7 @@ async function createContainer(
 const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
 
 /** If the container gets another image than Compose expects, Compose must know: otherwise it would skip a later rollback. */
-function withImage(spec: ContainerSpec, { kept, name }: Brought): ContainerSpec {
+function withImage(spec: JsonObject, { kept, name }: Brought): JsonObject {
   const labels = asObject(spec['Labels']);
   const label = IMAGE_LABELS.find((one) => one in labels);
   if (!kept || label === undefined) return { ...spec, Image: name };

@@ -1,8 +1,10 @@
 /** Sends this plugin's own requests to the Docker engines of the cluster. */
-import { Agent, type IncomingMessage, request as send } from 'node:http';
+import { type IncomingMessage, request as send } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { EngineHost, Engines, Hosts } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
+import { EngineAgent, isConnectionReset, openEngine } from '../../docker/engine-call.js';
+import { HttpDockerClient } from '../../docker/http-client.js';
 import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { type ApiVersions, closestVersion } from '../../lib/engine-api.js';
@@ -57,6 +59,11 @@ export interface Asking {
   readonly waitsIfBusy?: boolean;
 }
 
+interface Connection {
+  readonly agent: TunnelAgent;
+  readonly engine: HttpDockerClient;
+}
+
 interface Silence {
   readonly reason: string;
   /** The call had the long timeout. Otherwise a call with that timeout asks again. */
@@ -75,7 +82,7 @@ const SILENT_MS = 5000;
 const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 
 /** Keeps a connection to an engine open between requests. A new one to another host costs both hosts milliseconds of work. */
-class EngineAgent extends Agent {
+class TunnelAgent extends EngineAgent {
   readonly #open: () => Promise<Duplex>;
 
   constructor(open: () => Promise<Duplex>) {
@@ -100,7 +107,7 @@ class EngineAgent extends Agent {
 export class EngineClient {
   readonly #deps: EngineClientDeps;
   /** By the node and its address. */
-  readonly #agents = new Map<string, EngineAgent>();
+  readonly #connections = new Map<string, Connection>();
   /** Node -> the versions that its engine speaks. */
   readonly #versions = new Map<string, { readonly until: number; readonly found: Promise<ApiVersions> }>();
 
@@ -209,9 +216,7 @@ export class EngineClient {
     const call = () =>
       unlessAborted(callHttp(send, options, { body: request.body, maxBytes: MAX_ANSWER_BYTES }), ctx.signal);
     const answer = await call().catch((reason: unknown) => {
-      // The other side may have ended the connection that was kept, for example with a restart of its host.
-      const isKept = (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
-      if (isKept && options.method === 'GET') return call();
+      if (isConnectionReset(reason) && options.method === 'GET') return call();
       throw reason;
     });
     return { host, ...answer };
@@ -222,23 +227,28 @@ export class EngineClient {
       method,
       path: `${version === '' ? '' : `/v${version}`}${path}`,
       ...(body !== undefined && { headers: { 'content-type': 'application/json' } }),
-      agent: this.agentOf(ctx, host),
+      agent: this.#connectionTo(ctx, host).agent,
       signal: ctx.signal,
     };
   }
 
-  /** Returns what connects an HTTP client with the engine of a host. */
-  agentOf(ctx: Ctx, host: EngineHost): Agent {
+  /** The client for the plugin's own requests to the engine of a host. */
+  engineOf(ctx: Ctx, host: EngineHost): HttpDockerClient {
+    return this.#connectionTo(ctx, host).engine;
+  }
+
+  #connectionTo(ctx: Ctx, host: EngineHost): Connection {
     const key = `${host.node} ${host.peer?.clientUrl ?? ''}`;
-    let agent = this.#agents.get(key);
-    if (!agent) {
+    let connection = this.#connections.get(key);
+    if (!connection) {
       const { engines } = this.#deps;
       // Later callers use the connection too, so it does not end with this one.
-      agent = new EngineAgent(() =>
+      const agent = new TunnelAgent(() =>
         engines.open({ ...ctx, signal: AbortSignal.timeout(this.#busyMs) }, host),
       );
-      this.#agents.set(key, agent);
+      connection = { agent, engine: new HttpDockerClient(openEngine(agent)) };
+      this.#connections.set(key, connection);
     }
-    return agent;
+    return connection;
   }
 }

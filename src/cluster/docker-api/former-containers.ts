@@ -15,13 +15,8 @@ import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { type Forecast, NO_FORECAST } from './compose-files.js';
-import {
-  type ContainerSpec,
-  pathsOf,
-  placementLabelsOf,
-  serviceOf,
-  volumesOf,
-} from '../../docker/container-spec.js';
+import { pathsOf, placementLabelsOf, serviceOf, volumesOf } from '../../docker/container-spec.js';
+import { containerShape, type ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
 import { type Listed, listedIn } from './listed.js';
 import type { Place } from './lookup.js';
@@ -266,7 +261,8 @@ export class FormerContainers {
 }
 
 function specOf(container: JsonObject): ContainerSpec {
-  return { ...asObject(container['Config']), HostConfig: container['HostConfig'] };
+  const { Config, HostConfig } = containerShape.parse(container);
+  return { ...Config, HostConfig };
 }
 
 function newestFirst(notes: readonly FormerContainer[]): FormerContainer[] {

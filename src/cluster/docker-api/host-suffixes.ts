@@ -1,12 +1,11 @@
 /** Clients of the cluster's API can name an object together with its host, as in `web@node-2`. An engine does not know such names. */
 import { asObject, type JsonObject } from '../../lib/json.js';
-import type { ContainerSpec } from '../../docker/container-spec.js';
 
 /** The fields of `HostConfig` that name other objects, in a text or in a list of texts. */
 const REFERENCES = ['Binds', 'VolumesFrom', 'Links', 'IpcMode', 'NetworkMode', 'PidMode'];
 
 /** Removes the host from all names of containers, volumes and networks in a request to create a container. */
-export function withoutHosts(spec: ContainerSpec): ContainerSpec {
+export function withoutHosts(spec: JsonObject): JsonObject {
   const copy = structuredClone(spec);
   const hostConfig = asObject(copy['HostConfig']);
   for (const field of REFERENCES) replaceField(hostConfig, field, withoutHost);

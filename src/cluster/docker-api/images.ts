@@ -6,8 +6,9 @@ import type { ServerResponse } from 'node:http';
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { builtAt, isSameImage, runsOn } from '../../docker/images.js';
+import { type Image, imageShape } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
-import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { asObject, asText, parseJson } from '../../lib/json.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
@@ -33,7 +34,7 @@ interface Offer extends Copy {
 
 interface Source {
   readonly host: EngineHost;
-  readonly image: JsonObject;
+  readonly image: Image;
 }
 
 interface Way {
@@ -101,10 +102,9 @@ export class Images {
   /** Returns how to call the image on its new host. */
   async #copyOrOffer(ctx: Ctx, name: string, { source, to }: Way, showsProgress: boolean): Promise<string> {
     const image = normalize(name);
-    const tags = source.image['RepoTags'];
-    const hasTag = Array.isArray(tags) && tags.map((tag) => normalize(String(tag))).includes(image);
+    const hasTag = source.image.RepoTags.map(normalize).includes(image);
     // An archive of an image has no digest, so it is only known by its ID.
-    const id = asText(source.image['Id']);
+    const id = source.image.Id;
     const copy = { image: hasTag ? image : id, from: source.host, to };
     const pulledAt = this.#pulled.get(image) ?? -Infinity;
     if (!showsProgress || !hasTag || performance.now() - pulledAt < PULLED_MS) {
@@ -129,13 +129,13 @@ export class Images {
   /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
   async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
     const client = this.#client;
-    const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [asText(there.image['Id'])] });
+    const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [there.image.Id] });
     const used = await client.ask(ctx, there.host, {
       path: `/containers/json?${users.toString()}`,
       version: '',
     });
     const usedAt = Number(listedIn({ found: [used] })[0]?.object['Created'] ?? 0) * 1000;
-    const taggedAt = Date.parse(asText(asObject(there.image['Metadata'])['LastTagTime'])) || 0;
+    const taggedAt = Date.parse(there.image.Metadata.LastTagTime) || 0;
     const since = Math.max(createdAt(there), taggedAt, usedAt);
     // A load can be a copy from another host, so it does not justify an image that is known to be older.
     const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ADDING_ACTIONS;
@@ -180,7 +180,7 @@ export class Images {
     const found = isSlow ? [...prompt, await this.#client.ask(ctx, to, request)] : prompt;
     return found
       .filter(({ status }) => status === 200)
-      .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));
+      .map(({ host, text }) => ({ host, image: imageShape.parse(parseJson(text)) }));
   }
 
   /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
@@ -267,7 +267,7 @@ function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
 
 function keep(name: string, { host, image }: Source, reason: string): Brought {
   const warning = `the container gets the image ${name} of host ${host.name}, because ${reason}`;
-  return { name, kept: { id: asText(image['Id']), warning } };
+  return { name, kept: { id: image.Id, warning } };
 }
 
 function notNewer(name: string, here: Source, there: Source): string {
@@ -279,7 +279,7 @@ function notNewer(name: string, here: Source, there: Source): string {
 
 function otherArchitecture(name: string, { source, to }: Way, architecture: string): string {
   return (
-    `image ${name} on host ${source.host.name} is for ${asText(source.image['Architecture'])}, but host ${to.name} needs ${architecture}: ` +
+    `image ${name} on host ${source.host.name} is for ${source.image.Architecture}, but host ${to.name} needs ${architecture}: ` +
     `pull or build it there, with "docker --context ${to.name}"`
   );
 }

@@ -4,13 +4,13 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import {
   containersOf,
-  type ContainerSpec,
   GRAPHICS_CARD,
   networksOf,
   pathsOf,
   projectOf,
   volumesOf,
 } from '../../docker/container-spec.js';
+import type { ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
 import type { HostFiles } from './host-files.js';
 import type { Lookup } from './lookup.js';

@@ -11,14 +11,8 @@ import type { Placement } from '../../lib/placement.js';
 import type { Needs } from '../scheduler/scheduler.js';
 import type { ContainerRanking } from '../scheduler/scheduler.js';
 import { type Forecast, forecastFor, NO_FORECAST } from './compose-files.js';
-import {
-  type ContainerSpec,
-  isOneOff,
-  placementOf,
-  projectOf,
-  resourcesOf,
-  volumesOf,
-} from '../../docker/container-spec.js';
+import { isOneOff, placementOf, projectOf, resourcesOf, volumesOf } from '../../docker/container-spec.js';
+import type { ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
 import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
 import { ambiguousError } from './lookup.js';

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { PROJECT_LABEL } from '../../docker/containers.js';
+import type { ContainerSpec } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
@@ -35,7 +36,7 @@ interface Finding {
 
 interface Choosing {
   /** Of the containers that are being created. */
-  readonly specs: Set<JsonObject>;
+  readonly specs: Set<ContainerSpec>;
   readonly choice: Promise<Choice>;
   /** When it began, by the monotonic clock. */
   readonly at: number;
@@ -44,7 +45,7 @@ interface Choosing {
 /** Whether a directory of this host has no entries. Rejects if it cannot be read. */
 export type IsEmpty = (directory: string) => Promise<boolean>;
 
-type Choose = (specs: readonly JsonObject[]) => Promise<Choice>;
+type Choose = (specs: readonly ContainerSpec[]) => Promise<Choice>;
 
 const TOGETHER_MS = 200;
 const CHECKED_MS = 3000;
@@ -133,10 +134,10 @@ export class Projects {
    * Collects the containers that Compose creates at the same time, and chooses one host for them and for those that follow. Call
    * `finish` when the container exists or has failed.
    */
-  async chooseOnce(project: string, spec: JsonObject, choose: Choose): Promise<Choice> {
+  async chooseOnce(project: string, spec: ContainerSpec, choose: Choose): Promise<Choice> {
     let choosing = this.#choices.get(project);
     if (!choosing) {
-      const specs = new Set<JsonObject>();
+      const specs = new Set<ContainerSpec>();
       choosing = { specs, choice: sleep(TOGETHER_MS).then(() => choose([...specs])), at: performance.now() };
       this.#choices.set(project, choosing);
     }
@@ -160,7 +161,7 @@ export class Projects {
     return checking;
   }
 
-  finish(project: string, spec: JsonObject): void {
+  finish(project: string, spec: ContainerSpec): void {
     const choosing = this.#choices.get(project);
     choosing?.specs.delete(spec);
     if (choosing?.specs.size === 0) this.#choices.delete(project);

@@ -23,7 +23,7 @@ export interface InventoryReporterOptions {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
-  readonly engine: Pick<Engine, 'containers' | 'localVolumes'>;
+  readonly engine: Pick<Engine, 'userContainers' | 'localVolumes'>;
   readonly stream: Pick<EventStream, 'subscribe'>;
   /** Another host that has the same node ID: its containers are in the record. */
   readonly duplicate: { readonly host: string | null };
@@ -159,7 +159,7 @@ export class InventoryReporter {
     const limited = last ? withDeadline(ctx, LAST_LIST_MS) : ctx;
     try {
       const [containers, volumes] = await Promise.all([
-        engine.containers(limited),
+        engine.userContainers(limited),
         engine.localVolumes(limited),
       ]);
       return {

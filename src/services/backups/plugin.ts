@@ -1,7 +1,5 @@
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
-import { createRunInContainer } from '../../docker/container-commands.js';
-import { createProjectEngine } from '../../docker/project-engine.js';
 import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
 import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
@@ -25,7 +23,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const { cache, config, duplicate, events, jobs, link, node, operations, paths, records, state, store } =
       core;
     const { populator, privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
-    const socket = paths.view(config.dockerSocket);
     const repositories = createRepositories(state, cache);
     const allowed = openAllowedRepositories(ctx, core, repositories);
     const { restic, setup } = buildRestic(ctx, {
@@ -76,9 +73,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       paths,
       store,
       jobs,
-      containers: core.engine,
-      engine: createProjectEngine(socket),
-      runInContainer: createRunInContainer(socket),
+      engine: core.engine,
       restic,
       repositories,
       allowed,
@@ -101,7 +96,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       defaults: core.defaults,
       trash: core.trash,
       service: core.volumes,
-      dockerVolumes: core.dockerVolumes,
+      engine: core.engine,
       jobs,
       populator,
       users,

@@ -1,7 +1,7 @@
 /** Finds the containers of a Compose project, or the single container, that the name of a record means. */
 import type { Ctx } from '../../context.js';
+import type { Container } from '../../docker/shapes.js';
 import { composeProjectOf } from '../../lib/container-labels.js';
-import { asText, type JsonObject } from '../../lib/json.js';
 import type { ProjectDeps } from '../projects/deps.js';
 import { inspectMembers } from '../projects/observation.js';
 import { containerNameOf } from './records.js';
@@ -11,12 +11,12 @@ export async function membersOf(
   ctx: Ctx,
   deps: Pick<ProjectDeps, 'engine' | 'records'>,
   name: string,
-): Promise<JsonObject[]> {
+): Promise<Container[]> {
   const container = containerNameOf(name);
   if (container === null) return inspectMembers(ctx, deps, name);
   const found = await deps.engine.inspect(ctx, 'containers', container);
   // The engine also finds a container by its ID.
-  if (found === null || asText(found['Name']) !== `/${container}`) return [];
+  if (found === null || found.Name !== `/${container}`) return [];
   const project = await composeProjectOf(found, (id) => deps.engine.inspect(ctx, 'images', id));
   return project === '' ? [found] : [];
 }

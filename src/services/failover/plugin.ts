@@ -3,7 +3,6 @@ import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
 import { settingOf } from '../../config/config.js';
 import { identifyEngineRun } from '../../docker/engine-run.js';
-import { createStandbyEngine } from '../../docker/standby-engine.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
@@ -41,7 +40,6 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       failoverPauseMs: settingOf(config, pauseSetting),
       heartbeatMs: config.heartbeatMs,
       engine: sending.engine,
-      containers: sending.containers,
       files: sending.files,
       snapshots: sending.snapshots,
       beginRollback: sending.beginRollback,
@@ -54,8 +52,6 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(paths.standby)),
       bootHold: new BootHold(paths.view),
-      standbyEngine: createStandbyEngine(paths.view(config.dockerSocket)),
-      engineInfo: (caller) => engine.info(caller),
       engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
       isSettled: (name) => takeovers.isSettled(name),
       isCutOffFromPool: (caller, pool, other) => cephPools.isCutOff(caller, pool, other),

@@ -1,7 +1,5 @@
 /** What imports need from the rest of the plugin. */
-import type { DockerVolumes } from '../../docker/docker-volumes.js';
-import type { Engine } from '../../docker/engine.js';
-import type { ProjectEngine } from '../../docker/project-engine.js';
+import type { DockerClient } from '../../docker/client.js';
 import type { Operations } from '../../operations/operations.js';
 import type { Populator } from '../snapshots/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
@@ -12,9 +10,7 @@ export interface ImportDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'defaults' | 'paths' | 'store' | 'trash'
 > {
-  readonly engine: ProjectEngine;
-  readonly containers: Pick<Engine, 'containers'>;
-  readonly dockerVolumes: DockerVolumes;
+  readonly engine: DockerClient;
   readonly populator: Populator;
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   /** Takes the ID of an import. */

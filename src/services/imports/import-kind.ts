@@ -279,7 +279,7 @@ class Import {
       await this.#catchUpIfPossible(ctx, source);
     await this.#originals.removeLocal(ctx, name);
     // Compose 1 refuses a volume with other options than its file has, so Docker learns none.
-    await this.#deps.dockerVolumes.register(ctx, name, { labels: local.labels, options: {} });
+    await this.#deps.engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
   }
 
   /** A bound directory was open for writers until now. The containers are gone, so a failure must not hold the import up. */

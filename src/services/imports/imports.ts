@@ -1,7 +1,7 @@
 /** Begins imports on this host. It finds most reasons for a failure before it records an operation. */
 import type { Ctx } from '../../context.js';
 import { isOwnDriver } from '../../docker/containers.js';
-import type { ListedVolume } from '../../docker/docker-volumes.js';
+import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { PROJECT_LABEL } from '../../lib/container-labels.js';
 import type { OperationKind } from '../../operations/operation.js';
@@ -89,7 +89,7 @@ export class Imports {
       sources.some((one) => one.name === name && (from === undefined || one.directory === from)),
     );
     if (running !== undefined) return begunOf(running);
-    const all = await this.#deps.dockerVolumes.list(ctx);
+    const all = await this.#deps.engine.list(ctx, 'volumes');
     const source =
       from === undefined
         ? localSource(this.#findLocal(parseVolumeName(name), all), all)
@@ -109,41 +109,41 @@ export class Imports {
       const volumes = running.plan.sources.map(({ name, local }) => composeVolumeOf(name, local?.labels));
       return { ...begunOf(running), volumes, skipped: [] };
     }
-    const all = await this.#deps.dockerVolumes.list(ctx);
+    const all = await this.#deps.engine.list(ctx, 'volumes');
     const own = all
       .filter(
-        ({ labels, driver }) =>
-          labels[PROJECT_LABEL] === project && (driver === 'local' || isOwnDriver(driver)),
+        ({ Labels, Driver }) =>
+          Labels[PROJECT_LABEL] === project && (Driver === 'local' || isOwnDriver(Driver)),
       )
       // A tmpfs has no files to keep.
-      .filter((one) => one.options['type'] !== 'tmpfs')
-      .toSorted((one, other) => (one.name < other.name ? -1 : 1));
+      .filter((one) => one.Options['type'] !== 'tmpfs')
+      .toSorted((one, other) => (one.Name < other.Name ? -1 : 1));
     const skipped = await this.#findSkipped(ctx, project, own);
-    const volumes = own.map(({ name, labels }) => composeVolumeOf(name, labels));
-    const sources = own.filter(({ driver }) => driver === 'local').map((one) => localSource(one, all));
+    const volumes = own.map(({ Name, Labels }) => composeVolumeOf(Name, Labels));
+    const sources = own.filter(({ Driver }) => Driver === 'local').map((one) => localSource(one, all));
     if (sources.length === 0) return { operation: null, originals: [], volumes, skipped };
     const plan = { sources, options, recreate, project, copiedPaths };
     return { ...(await this.#begin(ctx, project, plan)), volumes, skipped };
   }
 
-  async #findSkipped(ctx: Ctx, project: string, own: readonly ListedVolume[]): Promise<string[]> {
+  async #findSkipped(ctx: Ctx, project: string, own: readonly Volume[]): Promise<string[]> {
     const { containers, volumes } = await observeProject(ctx, this.#deps, project);
     if (containers.length + own.length === 0)
       throw new AppError(
         'not_found',
         `host ${this.#host()} has no containers and no volumes of project ${project}: "docker compose ls -a" lists its projects`,
       );
-    const isSkipped = (name: string) => own.every((one) => one.name !== name);
+    const isSkipped = (name: string) => own.every((one) => one.Name !== name);
     return volumes
-      .filter(({ name, spec }) => spec['Driver'] === 'local' && isSkipped(name))
+      .filter(({ name, spec }) => spec.Driver === 'local' && isSkipped(name))
       .map(({ name }) => name);
   }
 
-  #findLocal(name: string, all: readonly ListedVolume[]): ListedVolume {
-    const volume = all.find((one) => one.name === name);
-    if (volume?.driver === 'local') return volume;
+  #findLocal(name: string, all: readonly Volume[]): Volume {
+    const volume = all.find((one) => one.Name === name);
+    if (volume?.Driver === 'local') return volume;
     if (volume !== undefined)
-      throw new AppError('conflict', `volume ${name} is not a local volume: its driver is ${volume.driver}`);
+      throw new AppError('conflict', `volume ${name} is not a local volume: its driver is ${volume.Driver}`);
     const text = `host ${this.#host()} has no local volume ${name}: run the command on the host that has it, or name a directory with --from`;
     throw new AppError('not_found', text);
   }

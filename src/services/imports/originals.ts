@@ -6,9 +6,8 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import type { ListedVolume } from '../../docker/docker-volumes.js';
+import type { Volume } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
-import { labelsOf } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ImportDeps } from './deps.js';
 import type { Directories, Origin } from './directories.js';
@@ -38,7 +37,7 @@ function directoryOfVolume(name: string, directoryOfAnother: string): string {
 
 /** The originals of one import. Each method can be repeated. */
 export class Originals {
-  readonly #deps: Pick<ImportDeps, 'dockerVolumes' | 'engine'>;
+  readonly #deps: Pick<ImportDeps, 'engine'>;
   readonly #directories: Directories;
   readonly #operation: string;
 
@@ -62,10 +61,7 @@ export class Originals {
     const { identity, keptAs, name } = original;
     const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
     // For a job, Docker would create a volume that is missing.
-    if (
-      volume !== undefined &&
-      (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.['Driver'] !== 'local'
-    )
+    if (volume !== undefined && (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
       throw goneError(original);
     return work({ directory, identity, volume }).catch((reason: unknown) => {
       throw hasCode(reason, 'not_found') ? goneError(original) : reason;
@@ -75,7 +71,7 @@ export class Originals {
   /** True if the volume for the original exists. Unlike the list of volumes, an inspection waits for a removal that has begun. */
   async isKept(ctx: Ctx, { keptAs }: Source): Promise<boolean> {
     const kept = keptAs === undefined ? null : await this.#deps.engine.inspect(ctx, 'volumes', keptAs);
-    return kept?.['Driver'] === 'local' && labelsOf(kept)[KEPT_LABEL] === this.#operation;
+    return kept?.Driver === 'local' && kept.Labels[KEPT_LABEL] === this.#operation;
   }
 
   /** Creates the volume for the original. It has none of its labels, so that `compose down -v` leaves it. */
@@ -118,15 +114,15 @@ export class Originals {
 
   /** True if the name means a local volume. After the removal of that, it means the new volume. */
   async isLocal(ctx: Ctx, name: string): Promise<boolean> {
-    return (await this.#find(ctx, name))?.driver === 'local';
+    return (await this.#find(ctx, name))?.Driver === 'local';
   }
 
   /** Removes the local volume with the name. Docker deletes its files with it, so a namesake that has some is set aside first. */
   async removeLocal(ctx: Ctx, name: string): Promise<void> {
     const volume = await this.#find(ctx, name);
-    if (volume?.driver !== 'local') return;
-    const from = volume.directory;
-    if (volume.options['device'] === undefined && (await this.#hasFiles(ctx, from))) {
+    if (volume?.Driver !== 'local') return;
+    const from = volume.Mountpoint;
+    if (volume.Options['device'] === undefined && (await this.#hasFiles(ctx, from))) {
       const to = directoryOfVolume(await this.#volumeForNamesake(ctx, name), from);
       await this.#directories.setAside(ctx, { from, to });
     }
@@ -135,16 +131,16 @@ export class Originals {
   }
 
   /** Lists the volumes in which `removeLocal` has kept files. */
-  async namesakes(ctx: Ctx): Promise<ListedVolume[]> {
-    const all = await this.#deps.dockerVolumes.list(ctx);
-    return all.filter(({ labels }) => labels[NAMESAKE_LABEL] === this.#operation);
+  async namesakes(ctx: Ctx): Promise<Volume[]> {
+    const all = await this.#deps.engine.list(ctx, 'volumes');
+    return all.filter(({ Labels }) => Labels[NAMESAKE_LABEL] === this.#operation);
   }
 
   /** Returns the name of an empty volume. An earlier attempt may have left one. */
   async #volumeForNamesake(ctx: Ctx, name: string): Promise<string> {
     for (const left of await this.namesakes(ctx))
-      if (!(await this.#hasFiles(ctx, left.directory))) return left.name;
-    const fresh = freeName(name, 'meanwhile', await this.#deps.dockerVolumes.list(ctx));
+      if (!(await this.#hasFiles(ctx, left.Mountpoint))) return left.Name;
+    const fresh = freeName(name, 'meanwhile', await this.#deps.engine.list(ctx, 'volumes'));
     await this.#create(ctx, fresh, NAMESAKE_LABEL);
     return fresh;
   }
@@ -166,8 +162,8 @@ export class Originals {
     return (await this.#directories.look(ctx, directory))?.isEmpty === false;
   }
 
-  async #find(ctx: Ctx, name: string): Promise<ListedVolume | undefined> {
-    return (await this.#deps.dockerVolumes.list(ctx)).find((one) => one.name === name);
+  async #find(ctx: Ctx, name: string): Promise<Volume | undefined> {
+    return (await this.#deps.engine.list(ctx, 'volumes')).find((one) => one.Name === name);
   }
 }
 

@@ -1,13 +1,13 @@
 /** Decides what an import does, from the request and from Docker's volumes. Pure functions. */
 import path from 'node:path';
 import { z } from 'zod';
-import type { ListedVolume } from '../../docker/docker-volumes.js';
 import { AppError } from '../../errors.js';
 import { placementOptions } from '../../lib/placement.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
 import { HASH_LABEL } from '../projects/saved-container.js';
 import { directoryOptions } from '../../config/volume-options/options.js';
+import type { Volume } from '../../docker/shapes.js';
 import type { DirectoryUsage } from './directories.js';
 
 const texts = z.record(z.string(), z.string());
@@ -71,10 +71,10 @@ export function rejectUnfitOptions(options: Readonly<Record<string, string>>): v
  * Plans the import of a directory.
  * @throws `invalid_argument`; `conflict` if Docker has a volume with the name
  */
-export function directorySource(name: string, directory: string, all: readonly ListedVolume[]): Source {
+export function directorySource(name: string, directory: string, all: readonly Volume[]): Source {
   if (!path.isAbsolute(directory))
     throw new AppError('invalid_argument', `${quote(directory)} is not an absolute path`);
-  if (all.some((one) => one.name === name))
+  if (all.some((one) => one.Name === name))
     throw new AppError('conflict', `volume ${name} already exists: choose another name`);
   return { name, directory: path.resolve(directory) };
 }
@@ -83,9 +83,9 @@ export function directorySource(name: string, directory: string, all: readonly L
  * Plans the import of a local volume.
  * @throws `conflict` if Docker mounts it from elsewhere, such as an NFS server
  */
-export function localSource(volume: ListedVolume, all: readonly ListedVolume[]): Source {
-  const { name, directory, options } = volume;
-  const labels = Object.entries(volume.labels).filter(([label]) => !DROPPED_LABELS.includes(label));
+export function localSource(volume: Volume, all: readonly Volume[]): Source {
+  const { Name: name, Mountpoint: directory, Options: options } = volume;
+  const labels = Object.entries(volume.Labels).filter(([label]) => !DROPPED_LABELS.includes(label));
   const local = { labels: Object.fromEntries(labels), directory };
   const { device, type = '' } = options;
   if (device === undefined) return { name, directory, local, keptAs: freeName(name, 'original', all) };
@@ -98,14 +98,14 @@ export function localSource(volume: ListedVolume, all: readonly ListedVolume[]):
 }
 
 /** Returns the directory of the host to which a local volume is bound, if it is. */
-export function boundDirectoryOf({ options: { device, o = '' } }: ListedVolume): string | undefined {
+export function boundDirectoryOf({ Options: { device, o = '' } }: Volume): string | undefined {
   const isBound = o.split(',').some((option) => option === 'bind' || option === 'rbind');
   return isBound && device !== undefined ? path.resolve('/', device) : undefined;
 }
 
 /** Returns the name with a suffix, and with a number if Docker has such a volume already. */
-export function freeName(name: string, suffix: string, all: readonly ListedVolume[]): string {
-  const taken = new Set(all.map((one) => one.name));
+export function freeName(name: string, suffix: string, all: readonly Volume[]): string {
+  const taken = new Set(all.map((one) => one.Name));
   const first = `${name.slice(0, LONGEST_NAME)}-${suffix}`;
   let kept = first;
   for (let number = 2; taken.has(kept); number += 1) kept = `${first}-${String(number)}`;

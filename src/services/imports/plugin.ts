@@ -1,4 +1,3 @@
-import { createProjectEngine } from '../../docker/project-engine.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { importRoutes } from './admin-routes.js';
@@ -13,9 +12,7 @@ export const plugin: ServicePlugin<null> = {
       operations: core.operations,
       defaults: core.defaults,
       paths: core.paths,
-      engine: createProjectEngine(core.paths.view(core.config.dockerSocket)),
-      containers: core.engine,
-      dockerVolumes: core.dockerVolumes,
+      engine: core.engine,
       populator: apiOf(snapshotsPlugin).populator,
       store: core.store,
       trash: core.trash,

@@ -11,13 +11,14 @@ import { mkdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { containersOf, type ContainerSpec, networksOf } from '../../docker/container-spec.js';
+import { containersOf, networksOf } from '../../docker/container-spec.js';
 import { obstacleOf } from '../../docker/container-state.js';
+import { nameOf } from '../../docker/containers.js';
+import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { composeProjectOf, isOwnContainer } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { readJsonFile, syncPath, writeFileAtomic } from '../../lib/files.js';
-import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few } from '../../lib/text.js';
 import { rejectUnlessRestartable } from '../../operations/stopped-containers.js';
 import { startContainers, stopContainers, switchRestartPolicies } from '../projects/lifecycle.js';
@@ -28,7 +29,7 @@ import { inDependencyOrder, isRunning, saveContainer, withNewIds } from '../proj
 import type { ImportDeps } from './deps.js';
 import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
 
-type Deps = Pick<ImportDeps, 'engine' | 'containers' | 'dockerVolumes' | 'paths'>;
+type Deps = Pick<ImportDeps, 'engine' | 'paths'>;
 
 const savedShape = z.object({
   containers: z.array(savedContainerShape),
@@ -43,8 +44,8 @@ const NOTHING: Saved = { containers: [], networks: [] };
 /** The inspected containers of this host. */
 interface HostContainers {
   /** Those that have a local volume of the import, and those that need them. */
-  readonly users: readonly JsonObject[];
-  readonly others: readonly JsonObject[];
+  readonly users: readonly Container[];
+  readonly others: readonly Container[];
 }
 
 /**
@@ -59,9 +60,9 @@ export async function findUsers(ctx: Ctx, deps: Deps, plan: ImportPlan): Promise
   return saved;
 }
 
-async function inspectAll(ctx: Ctx, { containers, engine }: Deps, plan: ImportPlan): Promise<HostContainers> {
-  const all: JsonObject[] = [];
-  for (const { id } of await containers.containers(ctx)) {
+async function inspectAll(ctx: Ctx, { engine }: Deps, plan: ImportPlan): Promise<HostContainers> {
+  const all: Container[] = [];
+  for (const { id } of await engine.userContainers(ctx)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
     // A job of an earlier process may still have a local volume.
     if (inspected !== null && !isOwnContainer(inspected)) all.push(inspected);
@@ -73,31 +74,23 @@ async function inspectAll(ctx: Ctx, { containers, engine }: Deps, plan: ImportPl
   return { users, others: all.filter((one) => !users.includes(one)) };
 }
 
-function saveAll(users: readonly JsonObject[]): SavedContainer[] {
+function saveAll(users: readonly Container[]): SavedContainer[] {
   rejectUnlessRestartable(users.map((one) => ({ name: nameOf(one), obstacle: obstacleOf(one) })));
   return inDependencyOrder(users.map(saveContainer));
-}
-
-function nameOf({ Name }: JsonObject): string {
-  return asText(Name).replace(/^\//, '');
-}
-
-function mountsOf({ Mounts }: JsonObject): JsonObject[] {
-  return asList(Mounts).map(asObject);
 }
 
 function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
 
-function hasLocalVolume(container: JsonObject, plan: ImportPlan): boolean {
+function hasLocalVolume(container: Container, plan: ImportPlan): boolean {
   const names = localNames(plan);
-  return mountsOf(container).some(({ Driver, Name }) => Driver === 'local' && names.includes(asText(Name)));
+  return container.Mounts.some(({ Driver, Name }) => Driver === 'local' && names.includes(Name));
 }
 
 /** Adds the containers that share a namespace with one of the users, or have a link to it. */
-function withDependants(users: readonly JsonObject[], all: readonly JsonObject[]): readonly JsonObject[] {
-  const keys = users.flatMap((one) => [asText(one['Id']), nameOf(one), `/${nameOf(one)}`]);
+function withDependants(users: readonly Container[], all: readonly Container[]): readonly Container[] {
+  const keys = users.flatMap((one) => [one.Id, nameOf(one), `/${nameOf(one)}`]);
   const more = all.filter(
     (one) => !users.includes(one) && containersOf(one).some((key) => keys.includes(key)),
   );
@@ -107,20 +100,20 @@ function withDependants(users: readonly JsonObject[], all: readonly JsonObject[]
 /** What they write after the comparison would be missing in the new volume. */
 async function rejectWriters(
   ctx: Ctx,
-  { dockerVolumes }: Deps,
-  containers: readonly JsonObject[],
+  { engine }: Deps,
+  containers: readonly Container[],
   { sources }: ImportPlan,
 ): Promise<void> {
-  const volumes = await dockerVolumes.list(ctx);
-  const pathOf = ({ Name, Source }: JsonObject) => {
-    const volume = volumes.find(({ name, driver }) => name === Name && driver === 'local');
-    return (volume && boundDirectoryOf(volume)) ?? asText(Source);
+  const volumes = await engine.list(ctx, 'volumes');
+  const pathOf = ({ Name, Source }: Mount) => {
+    const volume = volumes.find((one) => one.Name === Name && one.Driver === 'local');
+    return (volume && boundDirectoryOf(volume)) ?? Source;
   };
   const running = containers.filter((one) => isRunning(one));
   for (const source of sources) {
     const { directory } = source;
-    const canWrite = (mount: JsonObject) => mount['RW'] === true && reaches(pathOf(mount), source);
-    const writers = running.filter((one) => mountsOf(one).some(canWrite));
+    const canWrite = (mount: Mount) => mount.RW && reaches(pathOf(mount), source);
+    const writers = running.filter((one) => one.Mounts.some(canWrite));
     if (writers.length > 0)
       throw new AppError(
         'in_use',
@@ -142,7 +135,7 @@ function reaches(mounted: string, { directory, keptAs }: Source): boolean {
 async function rejectForeignContainers(
   ctx: Ctx,
   { engine }: Deps,
-  users: readonly JsonObject[],
+  users: readonly Container[],
   plan: ImportPlan,
 ): Promise<void> {
   const foreign: string[] = [];
@@ -269,14 +262,14 @@ export class ImportUsers {
   /** True if another container has its name now. */
   async #isReplaced(ctx: Ctx, { id, name }: SavedContainer): Promise<boolean> {
     const namesake = await this.#deps.engine.inspect(ctx, 'containers', name);
-    return namesake !== null && namesake['Id'] !== id;
+    return namesake !== null && namesake.Id !== id;
   }
 
   /** The tag may mean a newer image by now. An import neither updates the container nor takes the tag back. */
   async #create(ctx: Ctx, container: SavedContainer, newIds: ReadonlyMap<string, string>): Promise<string> {
     const { id, reference } = container.image;
     const tagged = await this.#deps.engine.inspect(ctx, 'images', reference);
-    const image = { id, reference: tagged?.['Id'] === id ? reference : id };
+    const image = { id, reference: tagged?.Id === id ? reference : id };
     const spec = withoutLocalDriver(withNewIds(container.spec, newIds), localNames(this.#plan));
     return restoreContainer(ctx, this.#deps, { ...container, image, spec });
   }
@@ -312,12 +305,12 @@ export function finalErrorOf(ctx: Ctx, reason: unknown): AppError {
 
 /** Docker refuses a container that asks for another driver than its volume has. */
 function withoutLocalDriver(spec: ContainerSpec, names: readonly string[]): ContainerSpec {
-  const hostConfig = asObject(spec['HostConfig']);
-  const Mounts = mountsOf(hostConfig).map((mount) =>
-    names.includes(asText(mount['Source']))
-      ? { ...mount, VolumeOptions: { ...asObject(mount['VolumeOptions']), DriverConfig: undefined } }
+  const hostConfig = spec.HostConfig ?? {};
+  const Mounts = (hostConfig.Mounts ?? []).map((mount) =>
+    names.includes(mount.Source ?? '')
+      ? { ...mount, VolumeOptions: { ...mount.VolumeOptions, DriverConfig: undefined } }
       : mount,
   );
-  const VolumeDriver = hostConfig['VolumeDriver'] === 'local' ? '' : hostConfig['VolumeDriver'];
+  const VolumeDriver = hostConfig.VolumeDriver === 'local' ? '' : hostConfig.VolumeDriver;
   return { ...spec, HostConfig: { ...hostConfig, Mounts, VolumeDriver } };
 }

@@ -3,7 +3,6 @@
  * `restart: true` in `depends_on`. Compose 5 stops them without waiting for the provider.
  */
 import type { Ctx } from '../../context.js';
-import { asObject, asText } from '../../lib/json.js';
 import type { ProjectDeps } from './deps.js';
 import type { ProjectObjects, SavedContainer } from './manifest.js';
 import { dependenciesOf } from './saved-container.js';
@@ -19,8 +18,8 @@ export async function restartedDependants(
   replaced: readonly SavedContainer[],
 ): Promise<SavedContainer[]> {
   const hasJustStopped = async ({ id }: SavedContainer) => {
-    const { FinishedAt } = asObject((await engine.inspect(ctx, 'containers', id))?.['State']);
-    return Math.abs(Date.now() - Date.parse(asText(FinishedAt))) < JUST_STOPPED_MS;
+    const finishedAt = (await engine.inspect(ctx, 'containers', id))?.State.FinishedAt ?? '';
+    return Math.abs(Date.now() - Date.parse(finishedAt)) < JUST_STOPPED_MS;
   };
   const found: SavedContainer[] = [];
   for (const container of containers) {

@@ -1,11 +1,10 @@
 /** What the code for projects needs from the rest of the plugin. */
 import type { Ctx } from '../../context.js';
-import type { Engine } from '../../docker/engine.js';
-import type { ProjectEngine } from '../../docker/project-engine.js';
 import type { Operations } from '../../operations/operations.js';
 import type { RollbackRequest } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import type { DockerClient } from '../../docker/client.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
 import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { ManifestFiles } from './manifest-files.js';
@@ -15,8 +14,7 @@ import type { OwnEvents } from '../../docker/own-events.js';
 export interface ProjectDeps {
   /** This host. */
   readonly node: string;
-  readonly engine: ProjectEngine;
-  readonly containers: Pick<Engine, 'containers' | 'volumeUsers'>;
+  readonly engine: DockerClient;
   readonly files: ManifestFiles;
   readonly records: VolumeRecords;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;

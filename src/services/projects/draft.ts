@@ -113,7 +113,7 @@ export function notesOnData(
   );
   const others = foreign.map(({ name, spec }) => {
     const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;
-    const driver = String(spec['Driver']);
+    const driver = String(spec.Driver);
     const cause = isOwnDriver(driver)
       ? ', which the project only reads or which belongs to another one'
       : ` of the driver ${driver}`;

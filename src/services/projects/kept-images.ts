@@ -1,7 +1,7 @@
 /** Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own tags back. */
 import type { Ctx } from '../../context.js';
+import { type Image, imageShape } from '../../docker/shapes.js';
 import { hasCode } from '../../errors.js';
-import { asText, type JsonObject } from '../../lib/json.js';
 import type { ProjectDeps } from './deps.js';
 import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
 import { changeShared } from './shared-objects.js';
@@ -10,7 +10,7 @@ type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
 type EngineDeps = Pick<ProjectDeps, 'engine'>;
 
 /** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
-export type IsTagKept = (tagged: JsonObject, wanting: JsonObject) => boolean;
+export type IsTagKept = (tagged: Image, wanting: Image) => boolean;
 
 /** The engine, and which images keep their tags. By default, none does. */
 export interface TaggingDeps extends EngineDeps {
@@ -133,9 +133,13 @@ export function restoreReference(
   const { engine, isTagKept } = deps;
   return changeShared(ctx, engine, `tag ${reference}`, async () => {
     const current = await engine.inspect(ctx, 'images', reference);
-    if (asText(current?.['Id']) === id) return reference;
+    if (current?.Id === id) return reference;
     if (reference.includes('@')) return id;
-    if (current && isTagKept?.(current, (await engine.inspect(ctx, 'images', id)) ?? {})) return id;
+    if (current && isTagKept) {
+      // An image that is gone counts as older than any other.
+      const wanting = (await engine.inspect(ctx, 'images', id)) ?? imageShape.parse({});
+      if (isTagKept(current, wanting)) return id;
+    }
     await engine.tag(ctx, id, reference);
     return reference;
   });

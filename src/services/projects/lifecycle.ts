@@ -1,9 +1,9 @@
 /** Stops and starts containers of a project as Compose does: side by side, and in the order of their dependencies. */
 import type { Ctx } from '../../context.js';
-import type { ProjectEngine } from '../../docker/project-engine.js';
+import type { DockerClient } from '../../docker/client.js';
+import type { Container } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { sleep } from '../../lib/sleep.js';
 import type { SavedContainer } from './manifest.js';
 import { dependenciesOf, isRunning } from './saved-container.js';
@@ -16,7 +16,7 @@ const MOST_RESTARTS = 8;
 /** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
 export async function stopContainers(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
   // The engine goes on with a stop whose caller is gone. An undo would find the container running, and would not start it again.
@@ -27,7 +27,7 @@ export async function stopContainers(
     const stop = async () => {
       await Promise.all(dependants.map(([, stopped]) => stopped));
       ctx.signal.throwIfAborted();
-      await engine.stop(lasting, container.name);
+      await engine.stopContainer(lasting, container.name);
       await failPoint('after project has stopped a container');
     };
     stops.set(container, stop());
@@ -38,7 +38,7 @@ export async function stopContainers(
 /** Starts each container that ran after those that it depends on. If one fails, it still starts the others, and then rejects. */
 export async function startContainers(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
   const starts = new Map<SavedContainer, Promise<void>>();
@@ -54,7 +54,7 @@ export async function startContainers(
     const start = async () => {
       await awaitDependencies(container);
       if (!isRunning(await engine.inspect(ctx, 'containers', container.name)))
-        await engine.start(ctx, container.name);
+        await engine.startContainer(ctx, container.name);
       await failPoint('after project has started a container');
     };
     starts.set(container, start());
@@ -63,11 +63,10 @@ export async function startContainers(
 }
 
 /** The retries of the health check limit this. A container that is unhealthy keeps no other one from starting: both ran before. */
-async function untilHealthIsKnown(ctx: Ctx, engine: ProjectEngine, name: string): Promise<void> {
+async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string): Promise<void> {
   for (;;) {
-    const inspected = await engine.inspect(ctx, 'containers', name);
-    const { Health, Restarting } = asObject(inspected?.['State']);
-    if (!isRunning(inspected) || Restarting === true || asObject(Health)['Status'] !== 'starting') return;
+    const state = (await engine.inspect(ctx, 'containers', name))?.State;
+    if (state?.Running !== true || state.Restarting || state.Health.Status !== 'starting') return;
     await sleep(HEALTH_POLL_MS, ctx.signal);
   }
 }
@@ -82,7 +81,7 @@ async function allEnded(promises: Iterable<Promise<void>>): Promise<void> {
 /** Starts those of the containers that ran and still exist. For an operation that has stopped them in vain. */
 export async function startAgain(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
   const stopped = await stillStopped(ctx, engine, containers);
@@ -93,7 +92,7 @@ export async function startAgain(
 /** Returns those of the containers that ran, still exist, and do not run now. */
 export async function stillStopped(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<SavedContainer[]> {
   const stopped: SavedContainer[] = [];
@@ -110,13 +109,13 @@ export async function stillStopped(
  */
 export async function switchRestartPolicies(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
   to: 'off' | 'on',
 ): Promise<void> {
   for (const { id, spec } of containers) {
-    const saved = asObject(asObject(spec['HostConfig'])['RestartPolicy']);
-    if (!['', 'no'].includes(asText(saved['Name'])) && (await engine.inspect(ctx, 'containers', id)))
+    const saved = spec.HostConfig?.RestartPolicy ?? {};
+    if (!['', 'no'].includes(saved.Name ?? '') && (await engine.inspect(ctx, 'containers', id)))
       await engine.setRestartPolicy(ctx, id, to === 'on' ? saved : { Name: 'no' });
   }
 }
@@ -124,13 +123,13 @@ export async function switchRestartPolicies(
 /** Returns the names of the containers that wait for a restart, or are unhealthy. */
 export async function troubledContainers(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<string[]> {
   const names: string[] = [];
   for (const { name } of containers) {
-    const { Health, Restarting } = asObject((await engine.inspect(ctx, 'containers', name))?.['State']);
-    if (Restarting === true || asObject(Health)['Status'] === 'unhealthy') names.push(name);
+    const state = (await engine.inspect(ctx, 'containers', name))?.State;
+    if (state && (state.Restarting || state.Health.Status === 'unhealthy')) names.push(name);
   }
   return names;
 }
@@ -141,32 +140,31 @@ export async function troubledContainers(
  */
 export async function untilSettled(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   containers: readonly SavedContainer[],
   settleMs: number,
 ): Promise<void> {
   let [lastStarts, quietSince] = ['', performance.now()];
   while (containers.length > 0) {
-    const states: JsonObject[] = [];
+    const states: Container['State'][] = [];
     for (const { name } of containers)
       states.push(checkedState(name, await engine.inspect(ctx, 'containers', name)));
-    const starts = states.map(({ StartedAt }) => asText(StartedAt)).join();
-    const isRestarting = states.some(({ Restarting }) => Restarting === true);
+    const starts = states.map(({ StartedAt }) => StartedAt).join();
+    const isRestarting = states.some(({ Restarting }) => Restarting);
     if (isRestarting || starts !== lastStarts) [lastStarts, quietSince] = [starts, performance.now()];
-    const isStarting = isRestarting || states.some(({ Health }) => asObject(Health)['Status'] === 'starting');
+    const isStarting = isRestarting || states.some(({ Health }) => Health.Status === 'starting');
     if (!isStarting && performance.now() - quietSince >= settleMs) return;
     await sleep(SETTLE_POLL_MS, ctx.signal);
     ctx.signal.throwIfAborted();
   }
 }
 
-function checkedState(name: string, inspected: JsonObject | null): JsonObject {
+function checkedState(name: string, inspected: Container | null): Container['State'] {
   const failure = (what: string) => new AppError('conflict', `container ${name} ${what}`);
   if (inspected === null) throw failure('was removed');
-  const state = asObject(inspected['State']);
-  if (!isRunning(inspected)) throw failure(`has exited with code ${String(state['ExitCode'])}`);
-  if (Number(inspected['RestartCount']) >= MOST_RESTARTS) throw failure('keeps restarting');
-  if (state['Restarting'] !== true && asObject(state['Health'])['Status'] === 'unhealthy')
-    throw failure('is unhealthy');
+  const state = inspected.State;
+  if (!isRunning(inspected)) throw failure(`has exited with code ${String(state.ExitCode)}`);
+  if (inspected.RestartCount >= MOST_RESTARTS) throw failure('keeps restarting');
+  if (!state.Restarting && state.Health.Status === 'unhealthy') throw failure('is unhealthy');
   return state;
 }

@@ -1,9 +1,8 @@
 /** What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into shared state or a log. */
 import { z } from 'zod';
+import { containerSpecShape, networkSpecShape, volumeSpecShape } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
-
-const jsonObject = z.record(z.string(), z.unknown()).readonly();
 
 const rights = z.object({ mode: z.int(), uid: z.int(), gid: z.int() });
 
@@ -71,7 +70,7 @@ const container = z.object({
   image,
   wasRunning: z.boolean(),
   /** The body of a request that creates it again. */
-  spec: jsonObject,
+  spec: containerSpecShape,
   /** The files at the `copiedPaths` of its service, each as a tar archive. */
   copiedFiles: z.array(z.object({ path: z.string(), base64: z.string() })),
 });
@@ -81,7 +80,7 @@ export const savedContainerShape = container;
 export type SavedContainer = z.infer<typeof container>;
 
 /** Checks a `SavedNetwork`. */
-export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: jsonObject });
+export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: networkSpecShape });
 /** A network to which containers of a project are connected. */
 export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 
@@ -93,7 +92,7 @@ const volume = z.object({
   isMounted: z.boolean(),
   /** A rollback has left its data alone, and had no room for its snapshot. The way back takes the volume as it is then. */
   lacksSnapshot: z.boolean().optional(),
-  spec: jsonObject,
+  spec: volumeSpecShape,
 });
 /** A volume of a project. */
 export type SavedVolume = z.infer<typeof volume>;

@@ -1,9 +1,9 @@
 /** Reads the containers, networks and volumes of a Compose project from the engine of this host. */
 import type { Ctx } from '../../context.js';
 import { isOneOff, networksOf } from '../../docker/container-spec.js';
+import type { Container, Image, Mount, TextMap } from '../../docker/shapes.js';
 import { type ComposeSource, composeSourceOf } from '../../lib/compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import type { ProjectDeps } from './deps.js';
 import type {
   Configuration,
@@ -52,15 +52,15 @@ export async function observeProject(
 export async function observeObjects(
   ctx: Ctx,
   deps: Deps,
-  { project, members }: { readonly project: string; readonly members: readonly JsonObject[] },
+  { project, members }: { readonly project: string; readonly members: readonly Container[] },
   { declared = [], required = [] }: MoreVolumes = {},
 ): Promise<ProjectObjects> {
   const { engine } = deps;
   const containers = inDependencyOrder(members.map(saveContainer));
   const networkNames = new Set(containers.flatMap(({ spec }) => networksOf(spec)));
   const networks = await Promise.all([...networkNames].map((name) => observeNetwork(ctx, deps, name)));
-  const mounts = members.flatMap(({ Mounts }) => asList(Mounts).map(asObject));
-  const mounted = mounts.map(({ Name }) => asText(Name));
+  const mounts = members.flatMap(({ Mounts }) => Mounts);
+  const mounted = mounts.map(({ Name }) => Name);
   const volumeNames = new Set([
     ...mounted,
     ...(await engine.labeledVolumes(ctx, project)),
@@ -84,35 +84,38 @@ export async function observeObjects(
 }
 
 /** True for a volume of another project, and for an external one that the project only reads. A rollback must leave their data alone. */
-function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readonly JsonObject[]): boolean {
+function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readonly Mount[]): boolean {
   const owner = labelsOf(spec)[PROJECT_LABEL];
   if (owner !== undefined) return owner !== project;
   const own = mounts.filter(({ Name }) => Name === name);
-  return own.length > 0 && own.every(({ RW }) => RW === false);
+  return own.length > 0 && own.every(({ RW }) => !RW);
 }
 
 /** Inspects the containers of a project, the oldest first. */
-export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<JsonObject[]> {
-  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
-  const members: JsonObject[] = [];
+export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<Container[]> {
+  const inspectImage = engine.imageInspector(ctx);
+  const members: Container[] = [];
   for (const id of await engine.labeledContainers(ctx, project)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
-    if (inspected === null || isOneOff(asObject(inspected['Config']))) continue;
+    if (inspected === null || isOneOff(inspected.Config)) continue;
     if ((await composeProjectOf(inspected, inspectImage)) === project) members.push(inspected);
   }
-  const createdMs = ({ Created }: JsonObject) => Date.parse(asText(Created));
+  const createdMs = ({ Created }: Container) => Date.parse(Created);
   return members.toSorted((one, other) => createdMs(one) - createdMs(other));
 }
 
 /** Root reads and writes the files that labels name. So a label that the image may have set does not count. */
 export async function ownLabelsOf(
-  container: JsonObject | undefined,
+  container: Container | undefined,
   inspectImage: InspectImage,
-): Promise<JsonObject> {
-  const image = container && (await inspectImage(asText(container['Image'])));
+): Promise<TextMap> {
+  if (!container) return {};
+  const image = await inspectImage(container.Image);
   if (!image) return {};
   const inherited = labelsOf(image);
-  const own = Object.entries(labelsOf(container)).filter(([name, value]) => inherited[name] !== value);
+  const own = Object.entries(container.Config.Labels ?? {}).filter(
+    ([name, value]) => inherited[name] !== value,
+  );
   return Object.fromEntries(own);
 }
 
@@ -126,7 +129,7 @@ export async function observeNetwork(
   if (inspected === null) return [];
   const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;
   const spec = { Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options };
-  return [{ id: asText(Id), name: asText(Name), spec }];
+  return [{ id: Id, name: Name, spec }];
 }
 
 async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: boolean): Promise<SavedVolume[]> {
@@ -135,15 +138,13 @@ async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: bool
   const { Driver, Labels, Options } = inspected;
   // The plugin can be installed under any name, and a volume of another driver can have the name of one of its own.
   const record = Driver === 'local' ? null : await deps.records.fetch(ctx, name);
-  const isOwn = record !== null && asObject(inspected['Status'])['id'] === record.id;
+  const isOwn = record !== null && inspected.Status.id === record.id;
   return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
 }
 
 /** Describes an inspected image. It takes only a digest of the reference's repository, because the plugin's own tags can have one too. */
-export function savedImageOf(reference: string, inspected: JsonObject): SavedImage {
-  const id = asText(inspected['Id']);
-  const digests = asList(inspected['RepoDigests']).map(asText);
-  const digest = digests.find((one) => repositoryOf(one) === repositoryOf(reference));
+export function savedImageOf(reference: string, { Id: id, RepoDigests }: Image): SavedImage {
+  const digest = RepoDigests.find((one) => repositoryOf(one) === repositoryOf(reference));
   return digest === undefined ? { reference, id } : { reference, id, digest };
 }
 

@@ -1,7 +1,6 @@
 import { EngineClient } from '../../cluster/docker-api/engine-client.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
-import { createProjectEngine } from '../../docker/project-engine.js';
 import { syncOnHost } from '../../lib/host-root.js';
 import type { Core } from '../core.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
@@ -31,8 +30,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     const { rollbacks, snapshots } = apiOf(snapshotsPlugin);
     const deps: MoveDeps = {
       node: core.node,
-      engine: createProjectEngine(paths.view(config.dockerSocket)),
-      containers: core.engine,
+      engine: core.engine,
       files: new ManifestFiles(paths.view(paths.projects)),
       records: core.records,
       liveness: core.liveness,

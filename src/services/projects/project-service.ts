@@ -98,8 +98,8 @@ export class ProjectService implements ProjectRequests {
   }
 
   async list(ctx: Ctx): Promise<ListedProject[]> {
-    const { containers, files } = this.#deps;
-    const running = (await containers.containers(ctx)).flatMap(({ project }) => project ?? []);
+    const { engine, files } = this.#deps;
+    const running = (await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []);
     const names = [...new Set([...running, ...(await files.projects())])].filter(isProjectName).toSorted();
     const views: ProjectView[] = [];
     for (const name of names) views.push(await this.describe(ctx, name));

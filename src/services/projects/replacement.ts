@@ -1,10 +1,9 @@
 /** Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do, so it can be repeated. */
 import type { Ctx } from '../../context.js';
-import { containersOf, networksOf } from '../../docker/container-spec.js';
+import { containersOf, endpointsOf, networksOf } from '../../docker/container-spec.js';
 import { AppError, hasCode } from '../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import type { ProjectDeps } from './deps.js';
 import { restoreReference, restoreReferences, type TaggingDeps } from './kept-images.js';
 import type { Manifest, SavedContainer, SavedNetwork } from './manifest.js';
@@ -94,8 +93,8 @@ async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: Ro
 /** Removes a network, unless a container of another project, such as a proxy, has joined it. */
 export async function removeIfUnused(ctx: Ctx, { engine }: EngineDeps, network: string): Promise<void> {
   const inspected = await engine.inspect(ctx, 'networks', network);
-  if (inspected && Object.keys(asObject(inspected['Containers'])).length === 0)
-    await engine.remove(ctx, 'networks', asText(inspected['Id']));
+  if (inspected && Object.keys(inspected.Containers).length === 0)
+    await engine.remove(ctx, 'networks', inspected.Id);
 }
 
 /**
@@ -126,14 +125,14 @@ async function hasNetwork(ctx: Ctx, { engine }: EngineDeps, { name }: SavedNetwo
 async function createNetwork(ctx: Ctx, deps: EngineDeps, network: SavedNetwork): Promise<void> {
   const { engine } = deps;
   const { name } = network;
-  const spec: JsonObject = { ...network.spec, CheckDuplicate: true };
+  const spec = { ...network.spec, CheckDuplicate: true };
   try {
     await engine.create(ctx, 'networks', name, spec);
   } catch (reason) {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
     if (await hasNetwork(ctx, deps, network)) return;
     // The engine does not show who chose the subnet. If the engine did, it may have given it to another network since.
-    await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...asObject(spec['IPAM']), Config: [] } });
+    await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...spec.IPAM, Config: [] } });
   }
 }
 
@@ -166,8 +165,8 @@ async function createFromImage(
   const { engine } = deps;
   await engine.create(ctx, 'containers', name, { ...spec, Image: await restoreReference(ctx, deps, image) });
   const created = await engine.inspect(ctx, 'containers', name);
-  if (created === null || created['Image'] === image.id) return;
-  await engine.remove(ctx, 'containers', asText(created['Id']));
+  if (created === null || created.Image === image.id) return;
+  await engine.remove(ctx, 'containers', created.Id);
   await engine.create(ctx, 'containers', name, { ...spec, Image: image.id });
 }
 
@@ -179,19 +178,19 @@ export async function restoreContainer(
 ): Promise<string> {
   const { engine } = deps;
   const { name, spec } = container;
-  const endpoints = Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig']));
+  const endpoints = Object.entries(endpointsOf(spec));
   if ((await engine.inspect(ctx, 'containers', name)) === null) {
     // Engines before version 25 take one network in this request.
-    const first = endpoints.filter(([network]) => network === asObject(spec['HostConfig'])['NetworkMode']);
+    const first = endpoints.filter(([network]) => network === spec.HostConfig?.NetworkMode);
     const NetworkingConfig = { EndpointsConfig: Object.fromEntries(first) };
     await createFromImage(ctx, deps, { ...container, spec: { ...spec, NetworkingConfig } });
     await failPoint('after project has created a container');
   }
-  const created: JsonObject = (await engine.inspect(ctx, 'containers', name)) ?? {};
-  const connected = asObject(asObject(created['NetworkSettings'])['Networks']);
+  const created = await engine.inspect(ctx, 'containers', name);
+  const connected = created?.NetworkSettings.Networks ?? {};
   for (const [network, endpoint] of endpoints)
-    if (!(network in connected)) await engine.connect(ctx, network, name, asObject(endpoint));
+    if (!(network in connected)) await engine.connect(ctx, network, name, endpoint);
   for (const { path, base64 } of container.copiedFiles)
     await engine.writeFile(ctx, name, path, Buffer.from(base64, 'base64'));
-  return asText(created['Id']);
+  return created?.Id ?? '';
 }

@@ -1,7 +1,6 @@
 /** Finds out whether a rollback can succeed, before it stops a container. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { asObject, asText } from '../../lib/json.js';
 import { adviseOnData } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -69,7 +68,7 @@ async function checkContainerNames(
 ): Promise<void> {
   for (const { name } of target.containers) {
     const holder = await engine.inspect(ctx, 'containers', name);
-    if (holder !== null && !now.containers.some(({ id }) => id === asText(holder['Id'])))
+    if (holder !== null && !now.containers.some(({ id }) => id === holder.Id))
       throw refusal(target, `a container outside of the project has the name ${name}: rename that container`);
   }
 }
@@ -89,8 +88,8 @@ async function checkVolume(
   const { name } = volume;
   const [own, holder] = [knownVolume(deps, volume), deps.records.volume(name)];
   const inspected = await deps.engine.inspect(ctx, 'volumes', name);
-  if (inspected !== null && (holder === null || asObject(inspected['Status'])['id'] !== holder.id)) {
-    const driver = asText(inspected['Driver']);
+  if (inspected !== null && (holder === null || inspected.Status.id !== holder.id)) {
+    const driver = inspected.Driver;
     const remedy =
       driver === 'local' && holder === null
         ? `Convert it with "docker openebs volume import --recreate ${name}", and repeat the rollback, which then keeps it under another name`
@@ -108,7 +107,7 @@ async function checkVolume(
 /** A stopped container matters only if its volume gets another name. */
 async function rejectOtherUsers(
   ctx: Ctx,
-  { containers, liveness, node, records }: ProjectDeps,
+  { engine, liveness, node, records }: ProjectDeps,
   { target, now }: Checked,
   { record, isRenamed }: { readonly record: VolumeRecord; readonly isRenamed: boolean },
 ): Promise<void> {
@@ -119,7 +118,7 @@ async function rejectOtherUsers(
       target,
       `host ${records.nodeName(user)} uses volume ${name}: stop the containers there first`,
     );
-  const users = await containers.volumeUsers(ctx, name, isRenamed ? 'all' : 'running');
+  const users = await engine.volumeUsers(ctx, name, isRenamed ? 'all' : 'running');
   const others = few(
     [...new Set(users)].filter((one) => !now.containers.some((member) => member.name === one)),
   );

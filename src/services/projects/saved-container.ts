@@ -1,8 +1,8 @@
 /** Turns the inspection of a container into the request that creates it again, and orders containers by their dependencies. */
 import { posix } from 'node:path';
-import { containersOf, type ContainerSpec, serviceOf } from '../../docker/container-spec.js';
-import { labelsOf } from '../../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import { containersOf, serviceOf } from '../../docker/container-spec.js';
+import { nameOf } from '../../docker/containers.js';
+import type { Container, ContainerSpec, Endpoint, HostConfig } from '../../docker/shapes.js';
 import type { SavedContainer } from './manifest.js';
 
 /** Compose compares this label of containers and networks with its files. */
@@ -11,19 +11,17 @@ export const HASH_LABEL = 'com.docker.compose.config-hash';
 const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
 
 /** Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new container for its own. */
-export function saveContainer(inspected: JsonObject): SavedContainer {
-  const id = asText(inspected['Id']);
-  const config = asObject(inspected['Config']);
+export function saveContainer(inspected: Container): SavedContainer {
   const spec = {
     ...configOf(inspected),
     HostConfig: hostConfigOf(inspected),
     NetworkingConfig: { EndpointsConfig: endpointsOf(inspected) },
   };
   return {
-    id,
-    name: asText(inspected['Name']).replace(/^\//, ''),
-    service: serviceOf(config),
-    image: { reference: asText(config['Image']), id: asText(inspected['Image']) },
+    id: inspected.Id,
+    name: nameOf(inspected),
+    service: serviceOf(inspected.Config),
+    image: { reference: inspected.Config.Image ?? '', id: inspected.Image },
     wasRunning: isRunning(inspected),
     spec,
     copiedFiles: [],
@@ -31,81 +29,73 @@ export function saveContainer(inspected: JsonObject): SavedContainer {
 }
 
 /** True for an inspected container that runs, is paused, or waits for its restart. */
-export function isRunning(inspected: JsonObject | null): boolean {
-  return asObject(inspected?.['State'])['Running'] === true;
+export function isRunning(inspected: Container | null): boolean {
+  return inspected?.State.Running === true;
 }
 
 /** Leaves out what the engine has filled in for this one container, and would reject or misread in a request. */
-function configOf(inspected: JsonObject): JsonObject {
-  const { Hostname, Domainname, ExposedPorts, Entrypoint, ...rest } = asObject(inspected['Config']);
-  const { NetworkMode, UTSMode } = asObject(inspected['HostConfig']);
+function configOf(inspected: Container): ContainerSpec {
+  const { Hostname, Domainname, ExposedPorts, Entrypoint, ...rest } = inspected.Config;
+  const { NetworkMode, UTSMode } = inspected.HostConfig;
   // Without an entrypoint in the request, the engine would use that of the image, which the user may have switched off.
-  const config = { ...rest, Entrypoint: asList(Entrypoint).length > 0 ? Entrypoint : [''] };
-  if (asText(NetworkMode).startsWith('container:')) return config;
+  const config = { ...rest, Entrypoint: (Entrypoint ?? []).length > 0 ? Entrypoint : [''] };
+  if (NetworkMode?.startsWith('container:') === true) return config;
   const isChosen = Hostname !== shortIdOf(inspected) && UTSMode !== 'host';
   return { ...config, Domainname, ExposedPorts, Hostname: isChosen ? Hostname : '' };
 }
 
 /** Names the anonymous volumes, so that the new container gets the same ones. */
-function hostConfigOf(inspected: JsonObject): JsonObject {
-  const hostConfig = asObject(inspected['HostConfig']);
-  const volumes = asList(inspected['Mounts'])
-    .map(asObject)
-    .filter(({ Type }) => Type === 'volume');
-  const volumeAt = (target: unknown) => volumes.find(({ Destination }) => isSamePath(Destination, target));
-  const mounts = asList(hostConfig['Mounts'])
-    .map(asObject)
-    .map((mount) => ({
-      ...mount,
-      Source: volumeAt(mount['Target'])?.['Name'] ?? mount['Source'],
-      Target: mount['Target'],
-    }));
-  const binds = asList(hostConfig['Binds']).map((bind) => asText(bind).split(':')[1]);
-  const targets = [...binds, ...mounts.map(({ Target }) => Target)];
+function hostConfigOf({ HostConfig: hostConfig, Mounts }: Container): HostConfig {
+  const volumes = Mounts.filter(({ Type }) => Type === 'volume');
+  const volumeAt = (target: string) => volumes.find(({ Destination }) => isSamePath(Destination, target));
+  const mounts = (hostConfig.Mounts ?? []).map((mount) => ({
+    ...mount,
+    Source: volumeAt(mount.Target ?? '')?.Name ?? mount.Source,
+  }));
+  const binds = (hostConfig.Binds ?? []).map((bind) => bind.split(':')[1] ?? '');
+  const targets = [...binds, ...mounts.map(({ Target }) => Target ?? '')];
   const anonymous = volumes
     .filter(({ Destination }) => !targets.some((target) => isSamePath(target, Destination)))
     .map(({ Name, Destination, RW }) => ({
       Type: 'volume',
       Source: Name,
       Target: Destination,
-      ReadOnly: RW === false,
+      ReadOnly: !RW,
     }));
   return { ...hostConfig, Mounts: [...mounts, ...anonymous] };
 }
 
-function isSamePath(one: unknown, other: unknown): boolean {
-  return posix.resolve('/', asText(one)) === posix.resolve('/', asText(other));
+function isSamePath(one: string, other: string): boolean {
+  return posix.resolve('/', one) === posix.resolve('/', other);
 }
 
 /** Keeps what the user has asked for, without the addresses that the engine has assigned. */
-function endpointsOf(inspected: JsonObject): JsonObject {
-  const networks = Object.entries(asObject(asObject(inspected['NetworkSettings'])['Networks']));
+function endpointsOf(inspected: Container): Record<string, Endpoint> {
   return Object.fromEntries(
-    networks.map(([name, endpoint]) => {
-      const { Aliases, DriverOpts, GwPriority, IPAMConfig, Links } = asObject(endpoint);
-      const aliases = asList(Aliases).filter((alias) => alias !== shortIdOf(inspected));
+    Object.entries(inspected.NetworkSettings.Networks).map(([name, endpoint]) => {
+      const { Aliases, DriverOpts, GwPriority, IPAMConfig, Links } = endpoint;
+      const aliases = (Aliases ?? []).filter((alias) => alias !== shortIdOf(inspected));
       return [name, { Aliases: aliases, DriverOpts, GwPriority, IPAMConfig, Links }];
     }),
   );
 }
 
-function shortIdOf(inspected: JsonObject): string {
-  return asText(inspected['Id']).slice(0, 12);
+function shortIdOf({ Id }: Container): string {
+  return Id.slice(0, 12);
 }
 
 /** Replaces the IDs of other containers in `--network`, `--pid`, `--ipc` and `--volumes-from`. */
 export function withNewIds(spec: ContainerSpec, newIds: ReadonlyMap<string, string>): ContainerSpec {
-  const hostConfig = asObject(spec['HostConfig']);
-  const replace = (text: unknown) => asText(text).replace(/[0-9a-f]{64}/, (id) => newIds.get(id) ?? id);
-  const { IpcMode, NetworkMode, PidMode, VolumesFrom } = hostConfig;
+  const replace = (text: string) => text.replace(/[0-9a-f]{64}/, (id) => newIds.get(id) ?? id);
+  const { IpcMode, NetworkMode, PidMode, VolumesFrom } = spec.HostConfig ?? {};
   return {
     ...spec,
     HostConfig: {
-      ...hostConfig,
-      IpcMode: replace(IpcMode),
-      NetworkMode: replace(NetworkMode),
-      PidMode: replace(PidMode),
-      VolumesFrom: asList(VolumesFrom).map(replace),
+      ...spec.HostConfig,
+      IpcMode: replace(IpcMode ?? ''),
+      NetworkMode: replace(NetworkMode ?? ''),
+      PidMode: replace(PidMode ?? ''),
+      VolumesFrom: (VolumesFrom ?? []).map(replace),
     },
   };
 }
@@ -120,8 +110,7 @@ export interface Dependency {
 
 /** Returns the containers among `others` that a container depends on. */
 export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedContainer[]): Dependency[] {
-  const label = labelsOf(spec)[DEPENDS_ON_LABEL];
-  const entries = asText(label)
+  const entries = (spec.Labels?.[DEPENDS_ON_LABEL] ?? '')
     .split(',')
     .filter((entry) => entry !== '')
     .map((entry) => entry.split(':'));

@@ -1,9 +1,9 @@
 /** Lets one project at a time change an object that projects share. The engine has no change that depends on a condition. */
 import type { Ctx } from '../../context.js';
-import type { ProjectEngine } from '../../docker/project-engine.js';
+import type { DockerClient } from '../../docker/client.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 
-const mutexes = new WeakMap<ProjectEngine, KeyedMutex>();
+const mutexes = new WeakMap<DockerClient, KeyedMutex>();
 
 /**
  * Runs a change when no other one runs for the same object and client of an engine. It does not hold off users or other hosts.
@@ -11,7 +11,7 @@ const mutexes = new WeakMap<ProjectEngine, KeyedMutex>();
  */
 export function changeShared<Result>(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   object: string,
   change: () => Promise<Result>,
 ): Promise<Result> {

@@ -36,7 +36,7 @@ export async function checkHold(ctx: Ctx, deps: ProjectDeps, plan: UpdatePlan): 
   const { volumes, cost, stopped, maxHoldMs } = plan;
   const held: string[] = [];
   for (const volume of volumes) {
-    const users = await deps.containers.volumeUsers(ctx, volume);
+    const users = await deps.engine.volumeUsers(ctx, volume);
     // A volume without users here can have some on another host.
     const isFreed = users.length > 0 && users.every((user) => stopped.some(({ name }) => name === user));
     if (!isFreed) held.push(volume);

@@ -75,7 +75,7 @@ async function holdersAmong(
   if (counted === 0 || users.length <= counted) return users.length;
   const limited = withDeadline(ctx, INSPECT_MS);
   const mayRun = (name: string) =>
-    engine.inspectContainer(limited, name).then(
+    engine.containerState(limited, name).then(
       (container) => container?.state === 'running',
       () => true,
     );

@@ -11,11 +11,11 @@ const INSPECT_MS = 2000;
 
 /** The containers of this host that are stopping. */
 export class StoppingContainers {
-  readonly #engine: Pick<Engine, 'inspectContainer'>;
+  readonly #engine: Pick<Engine, 'containerState'>;
   /** Container ID -> when it got its last signal, by the monotonic clock. */
   readonly #signaledAt = new Map<string, number>();
 
-  constructor(engine: Pick<Engine, 'inspectContainer'>) {
+  constructor(engine: Pick<Engine, 'containerState'>) {
     this.#engine = engine;
   }
 
@@ -33,7 +33,7 @@ export class StoppingContainers {
     for (const [id, atMs] of this.#signaledAt)
       if (performance.now() - atMs > STOP_MS) this.#signaledAt.delete(id);
     const inspect = (id: string) =>
-      this.#engine.inspectContainer(withDeadline(ctx, INSPECT_MS), id).catch(() => null);
+      this.#engine.containerState(withDeadline(ctx, INSPECT_MS), id).catch(() => null);
     const containers = await Promise.all([...this.#signaledAt.keys()].map(inspect));
     return containers.some(
       (container) => container?.state === 'running' && container.volumes.includes(volume),

@@ -21,7 +21,7 @@ export async function findDeadDeviceUsers(
     const dead = await converger.using.deadDevices.stillUsed(volume.id);
     if (!dead) continue;
     for (const name of new Set(await engine.volumeUsers(ctx, volume.name))) {
-      const container = await engine.inspectContainer(ctx, name);
+      const container = await engine.containerState(ctx, name);
       if (container && container.startedAtMs <= dead.notedAtMs)
         found.push({
           name,

@@ -27,12 +27,12 @@ export interface Interest {
 
 /** Asks the engine about stopped containers, and remembers which of them need no second look. */
 export class Inspection {
-  readonly #engine: Pick<Engine, 'stoppedContainers' | 'inspectContainer'>;
+  readonly #engine: Pick<Engine, 'stoppedContainers' | 'containerState'>;
   /** IDs of stopped containers that need no other container. That never changes. */
   #independent = new Set<string>();
   #last: ReadonlyMap<string, ContainerState> = new Map();
 
-  constructor(engine: Pick<Engine, 'stoppedContainers' | 'inspectContainer'>) {
+  constructor(engine: Pick<Engine, 'stoppedContainers' | 'containerState'>) {
     this.#engine = engine;
   }
 
@@ -64,9 +64,7 @@ export class Inspection {
   }
 
   #inspect(ctx: Ctx, key: string): Promise<ContainerState | null> {
-    return this.#engine
-      .inspectContainer(withDeadline(ctx, INSPECT_MS), key)
-      .catch(() => this.#asStarting(key));
+    return this.#engine.containerState(withDeadline(ctx, INSPECT_MS), key).catch(() => this.#asStarting(key));
   }
 
   #asStarting(key: string): ContainerState {

@@ -1,7 +1,8 @@
-/** Docker passes the suite of the fake engine of projects. */
+/** Docker passes the suite of the fake engine. */
 import { afterAll, beforeAll } from 'vitest';
-import { createProjectEngine } from '../../../src/docker/project-engine.js';
-import { describeProjectEngine } from '../../contract/engine-contract.js';
+import { openEngine } from '../../../src/docker/engine-call.js';
+import { HttpDockerClient } from '../../../src/docker/http-client.js';
+import { describeEngine } from '../../contract/engine-contract.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 
@@ -13,7 +14,7 @@ beforeAll(async () => {
 
 afterAll(() => host.close());
 
-describeProjectEngine('of Docker', ctx, () => ({
-  engine: createProjectEngine(host.socket),
+describeEngine('of Docker', ctx, () => ({
+  engine: new HttpDockerClient(openEngine(host.socket)),
   image: 'lab:latest',
 }));

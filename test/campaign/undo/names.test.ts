@@ -1,7 +1,9 @@
 /** Docker takes a name such as `db` for the beginning of an ID. A rollback, move, import or failover must not act on that stranger. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
-import { createProjectEngine, type ProjectEngine } from '../../../src/docker/project-engine.js';
+import type { DockerClient } from '../../../src/docker/client.js';
+import { openEngine } from '../../../src/docker/engine-call.js';
+import { HttpDockerClient } from '../../../src/docker/http-client.js';
 import { writeTar } from '../../../src/lib/tar.js';
 import { createLog } from '../../../src/log.js';
 import { createNetworks, restoreContainer } from '../../../src/services/projects/replacement.js';
@@ -10,11 +12,11 @@ import { type LabHost, startLabHost } from '../../support/lab.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let host: LabHost;
-let engine: ProjectEngine;
+let engine: DockerClient;
 
 beforeAll(async () => {
   host = await startLabHost({ name: 'names' });
-  engine = createProjectEngine(host.socket);
+  engine = new HttpDockerClient(openEngine(host.socket));
 });
 
 afterAll(() => host.close());
@@ -22,14 +24,14 @@ afterAll(() => host.close());
 test('a container is created although the ID of another one begins with its name', async () => {
   const stranger = await host.ok('run', '-d', 'lab');
   const name = stranger.slice(0, 2);
-  await engine.stop(ctx, name);
+  await engine.stopContainer(ctx, name);
   await engine.remove(ctx, 'containers', name);
   const secret = writeTar([{ name: 'secret', content: 'password' }]);
   await expect(engine.writeFile(ctx, name, '/secret', secret)).rejects.toThrow('no longer exists');
-  await expect(engine.start(ctx, name)).rejects.toThrow('no longer exists');
+  await expect(engine.startContainer(ctx, name)).rejects.toThrow('no longer exists');
   const saved = saveContainer((await engine.inspect(ctx, 'containers', stranger))!);
   const id = await restoreContainer(ctx, { engine }, { ...saved, name });
-  await engine.start(ctx, name);
+  await engine.startContainer(ctx, name);
   expect((await host.ok('ps', '-q', '--no-trunc')).split('\n')).toEqual([id, stranger]);
 });
 

@@ -1,14 +1,28 @@
-import type Docker from 'dockerode';
-import { expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
-import { DockerEngine } from '../../../src/docker/engine.js';
+import { createEngine, type Engine } from '../../../src/docker/engine.js';
 import { createLog } from '../../../src/log.js';
-import { packedImage } from '../../fakes/engine-server.js';
+import { type FakeEngine, packedImage, startFakeEngine } from '../../fakes/engine-server.js';
 import { imitation, ownContainer } from '../../fakes/own-container.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-/** The cast: each test uses only some methods, and a fake cannot implement the whole class. */
-const engineOf = (docker: object) => new DockerEngine(docker as Docker, packedImage);
+let fake: FakeEngine;
+/** The query of the last request for a list. */
+let query: URLSearchParams;
+
+beforeEach(async () => {
+  fake = await startFakeEngine();
+});
+
+afterEach(() => fake.close());
+
+function engineWith(containers: readonly unknown[]): Engine {
+  fake.handle('GET', '/containers/json', (_request, response, url) => {
+    query = url.searchParams;
+    response.end(JSON.stringify(query.has('all') ? containers : []));
+  });
+  return createEngine(fake.socketPath, packedImage);
+}
 
 it('removes orphaned containers by ID and without force', async () => {
   const removed: unknown[] = [];
@@ -17,26 +31,18 @@ it('removes orphaned containers by ID and without force', async () => {
     Names: [`/${name}`],
     Mounts: [],
   }));
-  const docker = {
-    listContainers: (options: unknown) => {
-      expect(options).toMatchObject({
-        all: true,
-        filters: { label: ['role'], status: ['created', 'exited', 'dead'] },
-      });
-      return Promise.resolve(listed);
-    },
-    getContainer: (id: string) => ({
-      remove: ({ force }: { force?: boolean }) => {
-        if (id !== 'left-id')
-          return Promise.reject(Object.assign(new Error('no'), { statusCode: id === 'gone-id' ? 404 : 409 }));
-        removed.push([id, force]);
-        return Promise.resolve();
-      },
-    }),
-  };
+  for (const [id, status] of Object.entries({ 'left-id': 204, 'running-id': 409, 'gone-id': 404 }))
+    fake.handle('DELETE', `/containers/${id}`, (_request, response, url) => {
+      if (status === 204) removed.push({ id, query: url.search });
+      response.writeHead(status).end();
+    });
   const isOrphaned = (name: string) => Promise.resolve(name !== 'kept');
-  expect(await engineOf(docker).removeOrphanedContainers(ctx, 'role', isOrphaned)).toEqual(['left']);
-  expect(removed).toEqual([['left-id', undefined]]);
+  expect(await engineWith(listed).removeOrphanedContainers(ctx, 'role', isOrphaned)).toEqual(['left']);
+  expect(JSON.parse(query.get('filters')!)).toEqual({
+    label: ['role'],
+    status: ['created', 'exited', 'dead'],
+  });
+  expect(removed).toEqual([{ id: 'left-id', query: '' }]);
 });
 
 it('lists the volumes of a container, whatever the name of the plugin, and none of the driver local', async () => {
@@ -48,11 +54,8 @@ it('lists the volumes of a container, whatever the name of the plugin, and none 
     { Type: 'volume', Name: 'similar', Driver: 'registry.example.com/openebs:1' },
     { Type: 'bind', Source: '/srv' },
   ];
-  const docker = {
-    listContainers: ({ all }: { all: boolean }) =>
-      Promise.resolve(all ? [{ Id: 'c1', Names: ['/web'], Image: 'nginx', Mounts }] : []),
-  };
-  expect(await engineOf(docker).containers(ctx)).toEqual([
+  const engine = engineWith([{ Id: 'c1', Names: ['/web'], Image: 'nginx', Mounts }]);
+  expect(await engine.userContainers(ctx)).toEqual([
     { id: 'c1', name: 'web', image: 'nginx', volumes: ['db', 'similar', 'twice'] },
   ]);
 });
@@ -70,7 +73,7 @@ it("leaves the plugin's containers out of the list of all, but no container with
     { Id: 'c3', Names: ['/openebs-x'], Image: 'nginx', ...imitation('openebs-x') },
     { Id: 'c2', Names: ['/web'], Image: 'nginx', Labels, Mounts: [{ Name: 'db', Driver: 'openebs' }] },
   ];
-  const found = await engineOf({ listContainers: () => Promise.resolve(listed) }).containers(ctx);
+  const found = await engineWith(listed).userContainers(ctx);
   expect(found.map(({ name }) => name)).toEqual(['openebs-x', 'web']);
 });
 
@@ -86,10 +89,8 @@ it("lists the plugin's containers by their original names, and prefers the runni
     ...ownContainer(`openebs-${String(name)}`, { 'openebs.volume': `of-${String(name)}` }),
     State,
   }));
-  const docker = {
-    listContainers: () => Promise.resolve([...listed, { ...imitation('openebs-c'), State: 'running' }]),
-  };
-  const booked = await engineOf(docker).ownContainers(ctx);
+  const engine = engineWith([...listed, { ...imitation('openebs-c'), State: 'running' }]);
+  const booked = await engine.ownContainers(ctx);
   const runs = [...booked].map(([name, container]) => [name, container.volume, container.runs]);
   expect(runs).toEqual([
     ['openebs-a', 'of-a', true],
@@ -97,4 +98,13 @@ it("lists the plugin's containers by their original names, and prefers the runni
     ['openebs-c', 'of-c', false],
     ['openebs-d', 'of-d', true],
   ]);
+});
+
+it('an odd container does not fail the list', async () => {
+  const odd = [
+    { Id: 'c1', Names: null, Labels: null, Mounts: null },
+    { Id: 'c2', Names: 7, Mounts: [null] },
+  ];
+  const found = await engineWith([...odd, { Id: 'c3', Names: ['/web'] }]).userContainers(ctx);
+  expect(found.map(({ name }) => name)).toEqual(['c1', 'c2', 'web']);
 });

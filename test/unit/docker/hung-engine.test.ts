@@ -34,12 +34,12 @@ const calls: Record<string, (engine: Engine, ctx: Ctx) => Promise<unknown>> = {
   ensureImage: (engine, ctx) => engine.ensureImage(ctx),
   removeOlderImages: (engine, ctx) => engine.removeOlderImages(ctx),
   removeContainer: (engine, ctx) => engine.removeContainer(ctx, 'role', 0),
-  containers: (engine, ctx) => engine.containers(ctx),
+  userContainers: (engine, ctx) => engine.userContainers(ctx),
   volumeUsers: (engine, ctx) => engine.volumeUsers(ctx, 'db'),
   localVolumes: (engine, ctx) => engine.localVolumes(ctx),
   mountsOf: (engine, ctx) => engine.mountsOf(ctx, 'db', 0),
   stoppedContainers: (engine, ctx) => engine.stoppedContainers(ctx),
-  inspectContainer: (engine, ctx) => engine.inspectContainer(ctx, 'app'),
+  containerState: (engine, ctx) => engine.containerState(ctx, 'app'),
   startContainer: (engine, ctx) => engine.startContainer(ctx, 'app'),
   ownContainers: (engine, ctx) => engine.ownContainers(ctx),
   findsDirectory: (engine, ctx) => engine.findsDirectory(ctx, '/somewhere'),
@@ -71,8 +71,8 @@ it('a call fails if the engine dies in the middle of its answer', async () => {
     });
   });
   const engine = createEngine(join(directory, 'docker.sock'), packedImage);
-  const ctx: Ctx = { log: createLog('silent'), signal: AbortSignal.timeout(500), requestId: 'test' };
-  await expect(engine.volumeUsers(ctx, 'db')).rejects.toMatchObject({ code: 'canceled' });
+  const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+  await expect(engine.volumeUsers(ctx, 'db')).rejects.toMatchObject({ code: 'unavailable' });
 });
 
 it('closes the socket of a ping that the engine does not answer within a second', async () => {

@@ -54,5 +54,5 @@ it('reads an answer of 16 MiB from the engine, and rejects one of 48 MiB', async
 
 it('the connection options stay short, because dockerode formats them for each request', () => {
   const modem = openEngine('/docker.sock').modem as object;
-  expect(inspect('agent' in modem && modem.agent, { showHidden: true, depth: null })).toBe('BoundedAgent');
+  expect(inspect('agent' in modem && modem.agent, { showHidden: true, depth: null })).toBe('EngineAgent');
 });

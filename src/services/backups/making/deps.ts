@@ -1,8 +1,5 @@
 /** What the files that make backups work with. */
 import type { Jobs } from '../../../dataplane/jobs/jobs.js';
-import type { RunInContainer } from '../../../docker/container-commands.js';
-import type { Engine } from '../../../docker/engine.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { VolumeUsers } from '../../../operations/volume-users.js';
@@ -10,6 +7,7 @@ import type { ProjectRequests } from '../../projects/project-requests.js';
 import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
 import type { State } from '../../../cluster/state/state.js';
+import type { DockerClient } from '../../../docker/client.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import type { Integrity } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -35,9 +33,7 @@ export interface MakingDeps extends Pick<
   readonly snapshots: Pick<SnapshotService, 'estimate'>;
   readonly privateSnapshots: PrivateSnapshots;
   readonly users: Pick<VolumeUsers, 'stop' | 'start'>;
-  readonly containers: Pick<Engine, 'containers' | 'runningUsers' | 'stopContainer'>;
-  readonly engine: ProjectEngine;
-  readonly runInContainer: RunInContainer;
+  readonly engine: DockerClient;
   readonly projects: Pick<ProjectRequests, 'describe'>;
   readonly jobs: Jobs;
   /** For how long a scheduled backup may hold writers. */

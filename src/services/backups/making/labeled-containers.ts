@@ -2,7 +2,6 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { asText } from '../../../lib/json.js';
 import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
@@ -48,7 +47,7 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
   deps.link.serveRequest(life, beforeRoute, async (ctx, { input }) => {
     const users = await findLabeled(ctx, deps, input);
     for (const user of users) await runCommand(ctx, deps, user, 'pre');
-    for (const { id, stop } of users) if (stop === 'for good') await deps.containers.stopContainer(ctx, id);
+    for (const { id, stop } of users) if (stop === 'for good') await deps.engine.stopContainer(ctx, id);
     const stop = users.filter((user) => user.stop === 'for the snapshot').map(({ id }) => id);
     const unheard = users.filter(({ ignored }) => ignored.length > 0);
     return {
@@ -117,16 +116,12 @@ export async function resumeContainers(
   return problems;
 }
 
-async function findLabeled(
-  ctx: Ctx,
-  { containers, engine }: MakingDeps,
-  volumes: readonly string[],
-): Promise<Labeled[]> {
+async function findLabeled(ctx: Ctx, { engine }: MakingDeps, volumes: readonly string[]): Promise<Labeled[]> {
   const labeled: Labeled[] = [];
-  for (const { id, name } of await containers.runningUsers(ctx, volumes)) {
+  for (const { id, name } of await engine.runningUsers(ctx, volumes)) {
     const container = await engine.inspect(ctx, 'containers', id);
     if (container === null) continue;
-    const image = await engine.inspect(ctx, 'images', asText(container['Image']));
+    const image = await engine.inspect(ctx, 'images', container.Image);
     labeled.push({ id, name, hasImage: image !== null, ...backupLabelsOf(container, image) });
   }
   return labeled;
@@ -136,7 +131,7 @@ async function runCommand(ctx: Ctx, deps: MakingDeps, user: Labeled, phase: Phas
   const command = user[phase];
   if (command === null) return;
   const limited = withDeadline(ctx, COMMAND_MS);
-  const code = await deps
+  const code = await deps.engine
     .runInContainer(limited, { ...command, container: user.id })
     .catch((reason: unknown) => {
       ctx.signal.throwIfAborted();

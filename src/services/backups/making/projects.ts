@@ -5,9 +5,8 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { boundPathsOf } from '../../../docker/container-spec.js';
 import type { ComposeSource } from '../../../lib/compose-source.js';
-import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { PROJECT_LABEL } from '../../../lib/container-labels.js';
 import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
-import { asList, asText } from '../../../lib/json.js';
 import { notesOnData } from '../../projects/draft.js';
 import {
   configurationShape,
@@ -62,8 +61,8 @@ export async function projectOfVolume(
   deps: MakingDeps,
   volume: string,
 ): Promise<FoundProject | null> {
-  const labeled = asText(labelsOf(await deps.engine.inspect(ctx, 'volumes', volume))[PROJECT_LABEL]);
-  const users = (await deps.containers.containers(ctx)).filter(({ volumes }) => volumes.includes(volume));
+  const labeled = (await deps.engine.inspect(ctx, 'volumes', volume))?.Labels[PROJECT_LABEL] ?? '';
+  const users = (await deps.engine.userContainers(ctx)).filter(({ volumes }) => volumes.includes(volume));
   const names = new Set([labeled, ...users.map(({ project = '' }) => project)].filter(isProjectName));
   for (const name of names) {
     const project = await findProject(ctx, deps, name);
@@ -138,7 +137,7 @@ async function imagesOf(
   return Promise.all(
     Array.from(used.values(), async (image) => {
       const inspected = await engine.inspect(ctx, 'images', image.id);
-      return { ...image, digests: asList(inspected?.['RepoDigests']).map(asText) };
+      return { ...image, digests: inspected?.RepoDigests ?? [] };
     }),
   );
 }

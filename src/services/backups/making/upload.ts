@@ -3,7 +3,6 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';
 import type { Progress } from '../../../dataplane/pools/snapshots.js';
-import { asObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { PlacedCopy } from '../../snapshots/private-snapshots.js';
 import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
@@ -61,11 +60,11 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
     uploadHere(ctx, deps, input, reportProgress),
   );
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
-    const { Labels, Options, Status } = asObject(await engine.inspect(ctx, 'volumes', input));
+    const volume = await engine.inspect(ctx, 'volumes', input);
     const record = await records.fetch(ctx, input);
     // The options of another driver's volume can have the password of a network share.
-    if (record === null || asObject(Status)['id'] !== record.id) return { labels: {}, dockerOptions: {} };
-    return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? {} });
+    if (record === null || volume?.Status.id !== record.id) return { labels: {}, dockerOptions: {} };
+    return { labels: volume.Labels, dockerOptions: volume.Options };
   });
 }
 

@@ -1,6 +1,5 @@
 /** What the protection of projects needs from the rest of the plugin. */
 import type { Ctx } from '../../../context.js';
-import type { StandbyEngine } from '../../../docker/standby-engine.js';
 import type { Link } from '../../../cluster/link/link.js';
 import type { Scheduling } from '../../../volumes/scheduling.js';
 import type { FailoverDeps } from '../deps.js';
@@ -8,7 +7,6 @@ import type { FailoverDeps } from '../deps.js';
 /** The parts that all files of this folder use. */
 export interface ProtectionDeps extends FailoverDeps {
   readonly link: Link;
-  readonly standbyEngine: StandbyEngine;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
   /** False while this host may have containers of the project that it has lost, or has not started since its boot. */
   readonly isSettled: (name: string) => boolean;

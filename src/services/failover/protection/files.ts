@@ -2,14 +2,13 @@
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
-import { asList, asObject, asText } from '../../../lib/json.js';
 import { readTar } from '../../../lib/tar.js';
 import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
 import type { Deployment, SavedContainer } from '../../projects/manifest.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import type { DockerClient } from '../../../docker/client.js';
 import { digestOf, namesIn } from '../archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
@@ -153,13 +152,9 @@ async function readCopiedFiles(
   return copied;
 }
 
-async function unmountedSecretsOf(
-  ctx: Ctx,
-  engine: ProjectEngine,
-  { id }: SavedContainer,
-): Promise<string[]> {
-  const { Mounts } = (await engine.inspect(ctx, 'containers', id)) ?? {};
-  const mounted = asList(Mounts).map((one) => asText(asObject(one)['Destination']));
+async function unmountedSecretsOf(ctx: Ctx, engine: DockerClient, { id }: SavedContainer): Promise<string[]> {
+  const mounts = (await engine.inspect(ctx, 'containers', id))?.Mounts ?? [];
+  const mounted = mounts.map(({ Destination }) => Destination);
   const isMounted = (path: string) => mounted.some((one) => `${path}/`.startsWith(`${one}/`));
   const archive = isMounted(SECRETS) ? null : await engine.readFile(ctx, id, SECRETS);
   const paths = (archive ? namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));

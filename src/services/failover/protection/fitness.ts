@@ -3,9 +3,9 @@ import { BlockList, isIPv6 } from 'node:net';
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { runsOn } from '../../../docker/images.js';
+import type { Network } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { ambiguousNetworkText } from '../../projects/replacement.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
@@ -46,14 +46,15 @@ async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes 
     if (await deps.engine.inspect(ctx, 'containers', name))
       obstacles.push(`has a container with the name ${name}: rename or remove it`);
   // An inspection would make the engine remember an openebs volume without its labels.
-  for (const { Name, Options } of volumes.length === 0 ? [] : await deps.standbyEngine.localVolumes(ctx))
+  const local = volumes.length === 0 ? [] : await deps.engine.list(ctx, 'volumes', { driver: ['local'] });
+  for (const { Name, Options } of local)
     if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
-      obstacles.push(`has a local volume with the name ${asText(Name)}: remove that one`);
+      obstacles.push(`has a local volume with the name ${Name}: remove that one`);
   return obstacles;
 }
 
 async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
-  const own = await deps.hosts.architectureOf(ctx, deps.node);
+  const own = await deps.engine.architecture(ctx);
   const obstacles = needs.images
     .filter(({ architecture }) => !runsOn({ Architecture: architecture }, own))
     .map(({ reference, architecture }) => `cannot run the image ${reference}, which is for ${architecture}`);
@@ -72,12 +73,13 @@ async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): P
   return obstacles;
 }
 
-async function lackingFeatures(ctx: Ctx, { standbyEngine }: ProtectionDeps, needs: Needs): Promise<string[]> {
-  const { NCPU, Plugins, Runtimes } = await standbyEngine.info(ctx);
-  const logDrivers = ['none', ...asList(asObject(Plugins)['Log']), ...(await standbyEngine.plugins(ctx))];
+async function lackingFeatures(ctx: Ctx, { engine }: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const info = await engine.info(ctx);
+  const plugins = (await engine.list(ctx, 'plugins')).filter(({ Enabled }) => Enabled);
+  const logDrivers = ['none', ...info.logDrivers, ...plugins.map(({ Name }) => Name)];
   const hasDriver = (name: string) => logDrivers.includes(name) || logDrivers.includes(`${name}:latest`);
   // The engine finds a runtime such as io.containerd.runsc.v1 by itself, and does not list it.
-  const hasRuntime = (name: string) => name in asObject(Runtimes) || name.includes('.');
+  const hasRuntime = (name: string) => info.runtimes.includes(name) || name.includes('.');
   return [
     ...needs.runtimes
       .filter((name) => !hasRuntime(name))
@@ -85,7 +87,7 @@ async function lackingFeatures(ctx: Ctx, { standbyEngine }: ProtectionDeps, need
     ...needs.logDrivers
       .filter((name) => !hasDriver(name))
       .map((name) => `lacks the log driver ${name}: install it there`),
-    ...(needs.processors > Number(NCPU)
+    ...(needs.processors > info.processors
       ? [
           `has fewer processors than the limit of ${String(needs.processors)} of a container: lower that limit`,
         ]
@@ -114,27 +116,22 @@ async function networkObstacles(
   if (addresses.length === 0) return [];
   const overlaps = (other: string) =>
     need.subnets.some((own) => contains(own, other) || contains(other, own));
-  return (await deps.standbyEngine.networks(ctx))
+  return (await deps.engine.list(ctx, 'networks'))
     .filter((other) => subnetsOf(other).some(overlaps))
     .map(
-      ({ Name }) =>
-        `uses the fixed addresses of network ${name} for its network ${asText(Name)}: change one subnet`,
+      ({ Name }) => `uses the fixed addresses of network ${name} for its network ${Name}: change one subnet`,
     );
 }
 
-function addressObstacles(network: JsonObject, address: string): string[] {
-  const name = asText(network['Name']);
+function addressObstacles(network: Network, address: string): string[] {
+  const name = network.Name;
   if (!subnetsOf(network).some((subnet) => contains(subnet, address)))
     return [`has a network ${name} without the address ${address}: give it the same subnet`];
-  return Object.values(asObject(network['Containers']))
-    .map(asObject)
+  return Object.values(network.Containers)
     .filter(({ IPv4Address, IPv6Address }) =>
-      [IPv4Address, IPv6Address].some((one) => asText(one).startsWith(`${address}/`)),
+      [IPv4Address, IPv6Address].some((one) => one.startsWith(`${address}/`)),
     )
-    .map(
-      ({ Name }) =>
-        `has given the address ${address} in network ${name} to ${asText(Name)}: change one of them`,
-    );
+    .map(({ Name }) => `has given the address ${address} in network ${name} to ${Name}: change one of them`);
 }
 
 /** @param inner an address, or a subnet of which the first address counts */
@@ -176,9 +173,7 @@ async function isContentUsable(
   // Of a large one, the plugin only knows that it is large on both hosts.
   if (archive === null || digest === null) return archive === null && digest === null;
   if (digestOf(archive) === digest) return true;
-  const isInUse = (await deps.standbyEngine.mountedPaths(ctx)).some((one) =>
-    `${one}/`.startsWith(`${path}/`),
-  );
+  const isInUse = (await deps.engine.mountedPaths(ctx)).some((one) => `${one}/`.startsWith(`${path}/`));
   return !isInUse && isReplaceable(archive, (await deps.bundles.formerFiles(name))[path], names);
 }
 

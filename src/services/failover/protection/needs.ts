@@ -1,10 +1,17 @@
 /** Finds out what a project of this host needs of a standby, and what keeps it from running on any other host. */
 import type { Ctx } from '../../../context.js';
-import { containersOf, placementOf, portsOf, resourcesOf } from '../../../docker/container-spec.js';
+import {
+  containersOf,
+  endpointsOf,
+  placementOf,
+  portsOf,
+  resourcesOf,
+} from '../../../docker/container-spec.js';
+import { nameOf } from '../../../docker/containers.js';
+import type { NetworkSpec, VolumeSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf } from '../../../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
 import type { Placement } from '../../../lib/placement.js';
 import {
   ownVolumeNames,
@@ -66,7 +73,7 @@ export async function assess(
     networks: networks.map((network) => networkNeedOf(observed, network)),
     volumes: observed.volumes.map(({ name: volume, id, spec }) => ({
       name: volume,
-      origin: id === null ? originOf(spec['DriverOpts']) : null,
+      origin: id === null ? originOf(spec.DriverOpts) : null,
     })),
     ...engineNeedsOf(observed),
     cephPools: [...new Set(records.filter(isShared).map((one) => activeReplica(one).pool))],
@@ -90,8 +97,7 @@ async function imagesOf(
   for (const { image } of new Map(containers.map((one) => [one.image.id, one])).values()) {
     const { id, reference } = image;
     const found = await deps.engine.inspect(ctx, 'images', id);
-    if (found)
-      images.push({ reference, architecture: asText(found['Architecture']), tag: standbyTagOf(image) });
+    if (found) images.push({ reference, architecture: found.Architecture, tag: standbyTagOf(image) });
     else problems.push(`its image ${reference} was removed or replaced: create its containers again`);
   }
   return images;
@@ -136,42 +142,38 @@ function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: Saved
 
 /** A host that is only cut off would go on writing. */
 function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): string | null {
-  const mounts = members.flatMap(({ Mounts }) => asList(Mounts).map(asObject));
-  const isWritten = mounts.some(({ Name, RW }) => Name === name && RW !== false);
-  return isWritten && asObject(spec['DriverOpts'])['type'] !== 'tmpfs'
+  const mounts = members.flatMap(({ Mounts }) => Mounts);
+  const isWritten = mounts.some(({ Name, RW }) => Name === name && RW);
+  return isWritten && spec.DriverOpts?.['type'] !== 'tmpfs'
     ? `volume ${name} is a network share, so the plugin cannot keep a lost host from writing to it: mount it read-only, or use an openebs volume`
     : null;
 }
 
 /** Tells volumes of Docker's own driver apart. It leaves out the option `o`, which can have a password. */
-export function originOf(options: unknown): string {
-  const { device, type } = asObject(options);
-  return `${asText(type)} ${asText(device)}`;
+export function originOf(options: VolumeSpec['DriverOpts']): string {
+  const { device = '', type = '' } = options ?? {};
+  return `${type} ${device}`;
 }
 
 function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolume): string {
-  const driver = asText(spec['Driver']);
+  const driver = spec.Driver ?? '';
   if (driver !== 'local')
     return `volume ${name} has the driver ${driver}, so the plugin cannot keep a lost host from writing to it: use an openebs volume`;
   if (!isAnonymousVolume(name))
     return `volume ${name} is a local volume: convert it with "docker openebs volume import ${name}"`;
-  const mountOf = ({ Mounts }: JsonObject) =>
-    asList(Mounts)
-      .map(asObject)
-      .find(({ Name }) => Name === name);
-  const member = members.find(mountOf) ?? {};
-  const place = `${asText(mountOf(member)?.['Destination'])} of ${asText(member['Name']).slice(1)}`;
+  const [place = name] = members.flatMap((member) =>
+    member.Mounts.filter(({ Name }) => Name === name).map((one) => `${one.Destination} of ${nameOf(member)}`),
+  );
   return `${place} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
 }
 
 /** An engine refuses a container that asks for more than it has. */
 function engineNeedsOf({ containers }: Observed): Pick<Needs, 'runtimes' | 'logDrivers' | 'processors'> {
-  const settings = containers.map(({ spec }) => asObject(spec['HostConfig']));
-  const distinct = (values: readonly unknown[]) =>
-    [...new Set(values.map(asText))].filter((one) => one !== '');
+  const settings = containers.map(({ spec }) => spec.HostConfig ?? {});
+  const distinct = (values: readonly string[]) => [...new Set(values)].filter((one) => one !== '');
   return {
-    runtimes: distinct(settings.map(({ Runtime }) => Runtime)),
-    logDrivers: distinct(settings.map(({ LogConfig }) => asObject(LogConfig)['Type'])),
+    runtimes: distinct(settings.map(({ Runtime }) => Runtime ?? '')),
+    logDrivers: distinct(settings.map(({ LogConfig }) => LogConfig?.Type ?? '')),
     processors: Math.max(0, ...containers.map(({ spec }) => resourcesOf(spec).processors ?? 0)),
   };
 }
@@ -179,29 +181,24 @@ function engineNeedsOf({ containers }: Observed): Pick<Needs, 'runtimes' | 'logD
 function networkNeedOf({ name: project, containers }: Observed, network: SavedNetwork): NetworkNeed {
   const { name, spec } = network;
   const addresses = containers.flatMap((one) => {
-    const endpoints = asObject(asObject(one.spec['NetworkingConfig'])['EndpointsConfig']);
-    const { IPv4Address, IPv6Address } = asObject(asObject(endpoints[name])['IPAMConfig']);
-    return [IPv4Address, IPv6Address].map(asText).filter((address) => address !== '');
+    const { IPv4Address, IPv6Address } = endpointsOf(one.spec)[name]?.IPAMConfig ?? {};
+    return [IPv4Address ?? '', IPv6Address ?? ''].filter((address) => address !== '');
   });
-  const driver = asText(spec['Driver']);
+  const driver = spec.Driver ?? '';
   return { name, isOwn: isOwnNetwork(project, network), driver, addresses, subnets: subnetsOf(spec) };
 }
 
 /** Returns the subnets of a network as the engine shows it, such as `172.18.0.0/16`. */
-export function subnetsOf({ IPAM }: JsonObject): string[] {
-  return asList(asObject(IPAM)['Config']).map((one) => asText(asObject(one)['Subnet']));
+export function subnetsOf({ IPAM }: NetworkSpec): string[] {
+  return (IPAM?.Config ?? []).map(({ Subnet }) => Subnet ?? '');
 }
 
 /** A limit says little about what a container needs, so this counts what it uses or has reserved. */
-async function memoryOf(
-  ctx: Ctx,
-  { standbyEngine }: ProtectionDeps,
-  { containers }: Observed,
-): Promise<number> {
+async function memoryOf(ctx: Ctx, { engine }: ProtectionDeps, { containers }: Observed): Promise<number> {
   let bytes = 0;
   for (const { id, spec } of containers.filter(({ wasRunning }) => wasRunning)) {
-    const reserved = Number(asObject(spec['HostConfig'])['MemoryReservation'] ?? 0);
-    bytes += Math.max(reserved, await standbyEngine.usedMemoryBytes(ctx, id).catch(() => 0));
+    const reserved = spec.HostConfig?.MemoryReservation ?? 0;
+    bytes += Math.max(reserved, await engine.usedMemoryBytes(ctx, id).catch(() => 0));
   }
   return bytes;
 }
@@ -219,9 +216,7 @@ async function constraintsOf(
     try {
       constraints.push(...(placementOf({ Labels })?.constraints ?? []));
     } catch (reason) {
-      problems.push(
-        `a label of ${asText(member['Name']).slice(1)} is invalid: ${AppError.from(reason).message}`,
-      );
+      problems.push(`a label of ${nameOf(member)} is invalid: ${AppError.from(reason).message}`);
     }
   }
   return constraints;

@@ -1,7 +1,8 @@
 /** Finds out whether a project of this host has asked for failover, and what it consists of. */
 import type { Ctx } from '../../../context.js';
+import { nameOf } from '../../../docker/containers.js';
+import type { Container } from '../../../docker/shapes.js';
 import { labelsOf } from '../../../lib/container-labels.js';
-import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import type { ProjectObjects } from '../../projects/manifest.js';
 import { PROJECT_MOVE } from '../../projects/move/plan.js';
@@ -18,7 +19,7 @@ export const FAILOVER_LABEL = 'openebs.failover';
 export interface Observed extends ProjectObjects {
   readonly name: string;
   /** The inspections of its containers, the oldest first. */
-  readonly members: readonly JsonObject[];
+  readonly members: readonly Container[];
   /** Why a label of its containers does not count. */
   readonly labelProblems: readonly string[];
   /** The names of the containers whose last start has failed, for example because they wait for a volume. */
@@ -28,7 +29,7 @@ export interface Observed extends ProjectObjects {
 type Deps = Pick<FailoverDeps, 'engine' | 'records'>;
 
 /** True if an inspected container has the label, also with an invalid value. */
-export function asksForFailover(container: JsonObject): boolean {
+export function asksForFailover(container: Container): boolean {
   return (labelsOf(container)[FAILOVER_LABEL] ?? 'false') !== 'false';
 }
 
@@ -39,25 +40,21 @@ export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Obser
   if (asking.length === 0) return null;
   const labelProblems = await labelProblemsOf(ctx, deps, asking);
   // It needs all volumes that it mounts, also those of other projects.
-  const required = members.flatMap(({ Mounts }) =>
-    asList(Mounts).map((one) => asText(asObject(one)['Name'])),
-  );
+  const required = members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
   const objects = await observeObjects(ctx, deps, { project: name, members }, { required });
-  const unstarted = members
-    .filter(({ State }) => asText(asObject(State)['Error']) !== '')
-    .map(({ Name }) => asText(Name).slice(1));
+  const unstarted = members.filter(({ State }) => State.Error !== '').map(nameOf);
   const volumes = objects.volumes.filter(({ isMounted }) => isMounted);
   return { ...objects, volumes, name, members, labelProblems, unstarted };
 }
 
 /** The author of an image must not decide that a container and its secrets go to another host. */
-async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly JsonObject[]): Promise<string[]> {
+async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Container[]): Promise<string[]> {
   const [invalid, inherited] = [new Set<string>(), new Set<string>()];
   let hasOwnLabel = false;
   for (const member of asking) {
-    const value = asText(labelsOf(member)[FAILOVER_LABEL]);
-    const image = await engine.inspect(ctx, 'images', asText(member['Image']));
-    if (labelsOf(image)[FAILOVER_LABEL] === value) inherited.add(asText(asObject(member['Config'])['Image']));
+    const value = member.Config.Labels?.[FAILOVER_LABEL] ?? '';
+    const image = await engine.inspect(ctx, 'images', member.Image);
+    if (labelsOf(image)[FAILOVER_LABEL] === value) inherited.add(member.Config.Image ?? '');
     else if (value === 'true') hasOwnLabel = true;
     else invalid.add(value);
   }

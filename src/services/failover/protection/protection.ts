@@ -13,8 +13,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
-import { asList, asText } from '../../../lib/json.js';
+import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
+import { asText } from '../../../lib/json.js';
 import { failoverName, type FailoverRecord } from '../../../cluster/state/failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
@@ -119,11 +119,10 @@ export class Protection {
   }
 
   async #search(): Promise<null> {
-    const { failovers, standbyEngine } = this.#deps;
+    const { failovers, engine } = this.#deps;
     for (const record of failovers.all()) if (this.#isAboutThisHost(record)) this.check(record.name);
-    for (const container of await standbyEngine.containersWith(this.#ctx, FAILOVER_LABEL))
-      for (const name of namesOf(labelsOf(container)[PROJECT_LABEL], asList(container['Names'])))
-        this.check(name);
+    for (const container of await engine.list(this.#ctx, 'containers', { label: [FAILOVER_LABEL] }))
+      for (const name of namesOf(container.Labels[PROJECT_LABEL], container.Names)) this.check(name);
     return null;
   }
 

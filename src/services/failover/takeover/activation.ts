@@ -2,7 +2,6 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { asText } from '../../../lib/json.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
 import { titleOf } from '../records.js';
@@ -89,7 +88,7 @@ export class Activation {
     const own = await containersOf(ctx, this.#deps, name);
     for (const wanted of bundle.containers) {
       const found = await engine.inspect(ctx, 'containers', wanted.name);
-      if (asText(found?.['Name']) === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
+      if (found?.Name === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
         throw new AppError('conflict', `another container has the name ${wanted.name}`);
     }
   }

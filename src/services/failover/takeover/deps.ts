@@ -1,7 +1,6 @@
 /** What the takeover needs beyond the parts that it shares with the protection. */
 import type { Config } from '../../../config/config.js';
 import type { Ctx } from '../../../context.js';
-import type { Engine } from '../../../docker/engine.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import type { State } from '../../../cluster/state/state.js';
 import type { LocalVolumeService } from '../../../volumes/requests/local-service.js';
@@ -15,7 +14,6 @@ export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterM
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
   readonly volumes: Pick<LocalVolumeService, 'mount' | 'unmount'>;
-  readonly engineInfo: Engine['info'];
   /** Resolves with true if this host cannot write to a Ceph pool, but the other one can. */
   readonly isCutOffFromPool: (ctx: Ctx, pool: string, other: string) => Promise<boolean>;
   /** Resolves with true if a volume stalls, and only the other host reaches the host that stores it. */

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { asObject } from '../../../lib/json.js';
 import { startContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import { saveContainer } from '../../projects/saved-container.js';
@@ -81,8 +80,8 @@ export class HeldProjects {
 
   /** Returns the containers that ran. Returns null if the project is on another host, or its takeover starts it. */
   async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
-    const { duplicate, engineInfo, failovers, node, records, state } = this.#deps;
-    await engineInfo(ctx);
+    const { duplicate, engine, failovers, node, records, state } = this.#deps;
+    await engine.info(ctx);
     // In this order: no standby can take the project from a host with a heartbeat.
     const heartbeat = await state.get(ctx, keys.alive(node));
     // A clone finds the heartbeat of its original.
@@ -114,7 +113,7 @@ export class HeldProjects {
   async save(ctx: Ctx): Promise<void> {
     const wanted = this.#wanted();
     // Only an engine that has loaded its containers answers. Before that, it may still restart the plugin.
-    const { dataRoot } = await this.#deps.engineInfo(ctx);
+    const { dataRoot } = await this.#deps.engine.info(ctx);
     const list = wanted.projects.length === 0 ? null : { ...wanted, dataRoot };
     await this.#deps.bootHold.save(list);
     this.#list = list;
@@ -139,6 +138,6 @@ export function canFailOverFrom(node: string, record: FailoverRecord): boolean {
 
 /** True if the engine would have started the container. */
 function restarts({ spec }: SavedContainer, held: HeldContainer): boolean {
-  const policy = asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'];
+  const policy = spec.HostConfig?.RestartPolicy?.Name;
   return policy === 'always' || (policy === 'unless-stopped' && !held.isManuallyStopped);
 }

@@ -162,7 +162,7 @@ export class Takeovers {
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
     const run = async (ctx: Ctx) => {
       // The heartbeat may be the one that the last process has left.
-      await this.#deps.engineInfo(ctx);
+      await this.#deps.engine.info(ctx);
       await state.transact(ctx, { if: [{ key, modRevision: pause.modRevision }], then: [{ delete: key }] });
     };
     yield { kind: 'end the pause', key, run };

@@ -59,7 +59,7 @@ async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boole
       await removeProject(ctx, engine, { ...bundle, containers });
       // Another driver might delete data that both hosts share.
       const created = bundle.volumes.filter(
-        ({ name, spec }) => newVolumes.includes(name) && spec['Driver'] === 'local',
+        ({ name, spec }) => newVolumes.includes(name) && spec.Driver === 'local',
       );
       for (const { name } of created) await engine.remove(ctx, 'volumes', name).catch(unlessRefused);
     }

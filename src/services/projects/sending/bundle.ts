@@ -1,7 +1,7 @@
 /** Describes a project so that another host can run it, and creates it there. */
 import type { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { DockerClient } from '../../../docker/client.js';
 import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
 import { type Configuration, manifestShape } from '../manifest.js';
@@ -47,7 +47,7 @@ export async function packProject(
  * mounts them when it creates a container.
  * @param bundle with the IDs that the images have on that engine
  */
-export async function unpackProject(ctx: Ctx, engine: ProjectEngine, bundle: Bundle): Promise<void> {
+export async function unpackProject(ctx: Ctx, engine: DockerClient, bundle: Bundle): Promise<void> {
   const own = bundle.networks.filter((network) => isOwnNetwork(bundle.project, network));
   await createNetworks(ctx, { engine }, own);
   for (const network of bundle.networks.filter((one) => !own.includes(one)))
@@ -56,7 +56,7 @@ export async function unpackProject(ctx: Ctx, engine: ProjectEngine, bundle: Bun
 }
 
 /** Stops the containers of a project for good, and removes them with its networks. Its volumes stay. */
-export async function removeProject(ctx: Ctx, engine: ProjectEngine, bundle: Bundle): Promise<void> {
+export async function removeProject(ctx: Ctx, engine: DockerClient, bundle: Bundle): Promise<void> {
   const { project, containers, networks } = bundle;
   const existing = new Set(await engine.labeledContainers(ctx, project));
   const present = containers.filter(({ id }) => existing.has(id));
@@ -70,6 +70,6 @@ export async function removeProject(ctx: Ctx, engine: ProjectEngine, bundle: Bun
 /** Returns the names of the volumes that the containers of a project mount, except local ones. */
 export function mountedVolumesOf({ volumes }: Bundle): string[] {
   return volumes
-    .filter(({ isMounted, spec }) => isMounted && spec['Driver'] !== 'local')
+    .filter(({ isMounted, spec }) => isMounted && spec.Driver !== 'local')
     .map(({ name }) => name);
 }

@@ -1,9 +1,9 @@
 /** Gives another host the images of a project. It needs no registry, and changes no tag of that host. */
 import type { Ctx } from '../../../context.js';
+import type { DockerClient } from '../../../docker/client.js';
 import { builtAt, isSameImage } from '../../../docker/images.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { Image } from '../../../docker/shapes.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { asText, type JsonObject } from '../../../lib/json.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { type IsTagKept, sentTagOf } from '../kept-images.js';
 import { type Deployment, imagesOf, type Manifest, type SavedImage } from '../manifest.js';
@@ -38,7 +38,7 @@ export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDel
     if (there !== null) ids[image.id] = there;
     else {
       lacking.push(image);
-      totalBytes += Number(here['Size'] ?? 0);
+      totalBytes += here.Size;
     }
   }
   const onBytes = (bytes: number) => {
@@ -57,13 +57,13 @@ export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDel
 
 async function findImage(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   names: readonly string[],
-  wanted: JsonObject,
+  wanted: Image,
 ): Promise<string | null> {
   for (const name of names) {
     const found = await engine.inspect(ctx, 'images', name);
-    if (found && isSameImage(found, wanted)) return asText(found['Id']);
+    if (found && isSameImage(found, wanted)) return found.Id;
   }
   return null;
 }
@@ -84,7 +84,7 @@ export function withImageIds<Described extends WithImages>(described: Described,
  */
 export async function sparingNewerTags<Described extends WithImages>(
   ctx: Ctx,
-  engine: ProjectEngine,
+  engine: DockerClient,
   described: Described,
 ): Promise<Described> {
   const spared = new Set<SavedImage>();
@@ -101,11 +101,11 @@ export async function sparingNewerTags<Described extends WithImages>(
 /** Spares the tags that other projects give to newer images after `sparingNewerTags`, because they arrive at the same time. */
 export function newerThanOwn(described: WithImages): IsTagKept {
   const own = imagesOf(described).map(({ id }) => id);
-  return (tagged, incoming) => !own.includes(asText(tagged['Id'])) && keepsTag(tagged, incoming);
+  return (tagged, incoming) => !own.includes(tagged.Id) && keepsTag(tagged, incoming);
 }
 
 /** True if an image keeps its tag when another one arrives that had the same tag on its host. */
-export function keepsTag(tagged: JsonObject, incoming: JsonObject): boolean {
+export function keepsTag(tagged: Image, incoming: Image): boolean {
   return !isSameImage(tagged, incoming) && builtAt(tagged) >= builtAt(incoming);
 }
 

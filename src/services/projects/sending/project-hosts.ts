@@ -1,14 +1,14 @@
 /** The contract for the engines and files of the hosts of the cluster. It needs CLUSTER_API=on on the other host. */
 import type { PathKind } from '../../../cluster/docker-api/host-files.js';
 import type { Ctx } from '../../../context.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
+import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../lib/tar.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
 export interface ProjectHosts {
   /** Asks all hosts for containers of a project. */
   search(ctx: Ctx, project: string): Promise<ProjectSearch>;
-  engineOf(node: string): ProjectEngine;
+  engineOf(node: string): DockerClient;
   /** Returns a word such as `amd64`. */
   architectureOf(ctx: Ctx, node: string): Promise<string>;
   /** Copies an image of this host without its tags, and returns its ID on the other host. */

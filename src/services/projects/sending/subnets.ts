@@ -3,7 +3,8 @@
  * and it does not show who has chosen a subnet.
  */
 import type { Ctx } from '../../../context.js';
-import { asObject, asText } from '../../../lib/json.js';
+import { endpointsOf } from '../../../docker/container-spec.js';
+import { asText } from '../../../lib/json.js';
 import type { SavedNetwork } from '../manifest.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
@@ -29,14 +30,14 @@ export function withoutAutomaticSubnets(bundle: Bundle, texts: readonly (string 
 }
 
 function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
-  return { ...network, spec: { ...spec, IPAM: { ...asObject(spec['IPAM']), Config: [] } } };
+  return { ...network, spec: { ...spec, IPAM: { ...spec.IPAM, Config: [] } } };
 }
 
 /** True if a container asks for a certain IP address, so that its network needs its subnet. */
 export function hasFixedAddress({ containers }: Bundle): boolean {
   return containers
-    .flatMap(({ spec }) => Object.values(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])))
-    .flatMap((endpoint) => Object.values(asObject(asObject(endpoint)['IPAMConfig'])))
+    .flatMap(({ spec }) => Object.values(endpointsOf(spec)))
+    .flatMap(({ IPAMConfig }) => Object.values(IPAMConfig ?? {}))
     .some((address) => asText(address) !== '');
 }
 

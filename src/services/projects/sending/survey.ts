@@ -1,11 +1,10 @@
 /** Finds out whether a project can run on another host, and what it would lack there. Changes nothing. */
 import type { Ctx } from '../../../context.js';
+import type { DockerClient } from '../../../docker/client.js';
 import { containersOf, portsOf } from '../../../docker/container-spec.js';
 import { isSameImage, runsOn } from '../../../docker/images.js';
-import type { ProjectEngine } from '../../../docker/project-engine.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
-import { asObject, asText } from '../../../lib/json.js';
 import { few } from '../../../lib/text.js';
 import type { SavedImage, SavedNetwork, SavedVolume } from '../manifest.js';
 import { observeContainers } from '../observation.js';
@@ -29,7 +28,7 @@ interface Subject {
   readonly bundle: Bundle;
   readonly node: string;
   /** Of that host. */
-  readonly engine: ProjectEngine;
+  readonly engine: DockerClient;
   /** The name of that host. */
   readonly host: string;
 }
@@ -110,7 +109,7 @@ function surveyReferences({ bundle: { containers }, node, host }: Subject): Find
     const findings = containersOf(spec)
       .filter((key) => !isMember(key))
       .map((key) => obstacle(`${name} uses the container ${key}, which is not a part of the project`));
-    const pinned = asText(labelsOf(spec)['openebs.node']);
+    const pinned = spec.Labels?.['openebs.node'] ?? '';
     if (['', node, host].includes(pinned)) return findings;
     return [
       ...findings,
@@ -129,9 +128,7 @@ async function surveyImage(
   if (own === null) return [obstacle(`its image ${reference} was removed: run "docker compose up -d" first`)];
   if (!runsOn(own, architecture))
     return [
-      obstacle(
-        `its image ${reference} is for ${asText(own['Architecture'])}, but host ${host} needs ${architecture}`,
-      ),
+      obstacle(`its image ${reference} is for ${own.Architecture}, but host ${host} needs ${architecture}`),
     ];
   const tagged = await engine.inspect(ctx, 'images', reference);
   if (tagged === null || isSameImage(tagged, own)) return [];
@@ -149,16 +146,16 @@ async function surveyNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork):
     return there ? [] : [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
   if (there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
     return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
-  const joined = Object.entries(asObject((await deps.engine.inspect(ctx, 'networks', name))?.['Containers']));
+  const joined = Object.entries((await deps.engine.inspect(ctx, 'networks', name))?.Containers ?? {});
   const others = joined
     .filter(([id]) => !bundle.containers.some((one) => one.id === id))
-    .map(([, endpoint]) => asText(asObject(endpoint)['Name']));
+    .map(([, endpoint]) => endpoint.Name);
   return others.length === 0 ? [] : [note(`${few(others)} in its network ${name} will no longer reach it`)];
 }
 
 /** True also for an openebs volume that belongs to another project. */
 async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedVolume): Promise<boolean> {
-  return spec['Driver'] !== 'local' && (await records.fetch(ctx, name)) !== null;
+  return spec.Driver !== 'local' && (await records.fetch(ctx, name)) !== null;
 }
 
 /** Only one host at a time can use a volume. */
@@ -168,7 +165,7 @@ async function surveyUsers(
   { name }: SavedVolume,
 ): Promise<Finding[]> {
   const { records } = deps;
-  const users = await deps.containers.volumeUsers(ctx, name);
+  const users = await deps.engine.volumeUsers(ctx, name);
   const others = users.filter((user) => !bundle.containers.some((one) => one.name === user));
   if (others.length > 0)
     return [obstacle(`other containers use its volume ${name}: stop ${few(others)} first`)];
@@ -188,16 +185,16 @@ async function surveyBorrowed(
   { name, id }: SavedVolume,
 ): Promise<Finding[]> {
   if (id !== null) return [];
-  if ((await engine.inspect(ctx, 'volumes', name))?.['Driver'] === 'local')
+  if ((await engine.inspect(ctx, 'volumes', name))?.Driver === 'local')
     return [obstacle(`host ${host} has a local volume with the name ${name}: remove that one`)];
   return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
 }
 
 /** True for a volume of Docker's own driver that keeps no data on its host. */
 export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): boolean {
-  const { device, type } = asObject(DriverOpts);
+  const { device = '', type } = DriverOpts ?? {};
   // The device of NFS or CIFS names a server: `:/path`, `//server/share`.
-  return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(asText(device)));
+  return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(device));
 }
 
 function surveyForeignVolume({ bundle, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
@@ -212,5 +209,5 @@ function surveyForeignVolume({ bundle, host }: Subject, volume: SavedVolume, isT
     Driver === 'local'
       ? `. "docker openebs project import ${bundle.project}" makes named volumes movable`
       : '';
-  return [loss(`volume ${shown} of the driver ${asText(Driver)} is not copied: it gets ${instead}${remedy}`)];
+  return [loss(`volume ${shown} of the driver ${Driver ?? ''} is not copied: it gets ${instead}${remedy}`)];
 }

@@ -1,7 +1,6 @@
 /** Lets the code for projects reach the engines and files of the other hosts. */
 import type { EngineHost } from '../../../cluster/engines/engines.js';
 import type { Ctx } from '../../../context.js';
-import { createProjectEngine, type ProjectEngine } from '../../../docker/project-engine.js';
 import { AppError, hasCode } from '../../../errors.js';
 import type { TarFile } from '../../../lib/tar.js';
 import type { PathKind } from '../../../cluster/docker-api/host-files.js';
@@ -10,6 +9,7 @@ import type { EngineClient } from '../../../cluster/docker-api/engine-client.js'
 import { HostFiles } from '../../../cluster/docker-api/host-files.js';
 import { architectureOf, copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
+import type { DockerClient } from '../../../docker/client.js';
 
 /** Implements `ProjectHosts` with the tunnels to the engines. */
 export class TunneledProjectHosts implements ProjectHosts {
@@ -31,8 +31,8 @@ export class TunneledProjectHosts implements ProjectHosts {
     return { nodes: found.map(({ host }) => host.node), failures: missing.map(({ reason }) => reason) };
   }
 
-  engineOf(node: string): ProjectEngine {
-    return createProjectEngine(this.#client.agentOf(this.#ctx, this.#hostOf(node)));
+  engineOf(node: string): DockerClient {
+    return this.#client.engineOf(this.#ctx, this.#hostOf(node));
   }
 
   architectureOf(ctx: Ctx, node: string): Promise<string> {

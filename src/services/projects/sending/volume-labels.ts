@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf } from '../../../lib/container-labels.js';
-import { asObject, type JsonObject } from '../../../lib/json.js';
+import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { SendingDeps } from './deps.js';
 import type { Bundle } from './bundle.js';
@@ -37,7 +37,7 @@ export async function introduceVolumes(
   for (const { name, id, spec } of volumes.filter((one) => one.id !== null)) {
     await engine.create(ctx, 'volumes', name, spec);
     const found = await engine.inspect(ctx, 'volumes', name);
-    if (asObject(found?.['Status'])['id'] !== id)
+    if (found?.Status.id !== id)
       throw new AppError('conflict', `it has another volume with the name ${name}: remove that one`);
     if (Object.entries(labelsOf(spec)).every(([key, value]) => labelsOf(found)[key] === value)) continue;
     const relabeling = isHere
@@ -59,6 +59,6 @@ export async function relabelVolume(
   deps: SendingDeps,
   { name, spec }: LabeledVolume,
 ): Promise<void> {
-  if ((await deps.containers.volumeUsers(ctx, name, 'all')).length > 0) return;
+  if ((await deps.engine.volumeUsers(ctx, name, 'all')).length > 0) return;
   await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
 }

@@ -2,12 +2,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { DockerVolumes } from '../../../docker/docker-volumes.js';
 import { AppError } from '../../../errors.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { VolumeUsers } from '../../../operations/volume-users.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
+import type { DockerClient } from '../../../docker/client.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import type { Population, Populator } from './populator.js';
@@ -17,7 +17,7 @@ export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'>
   readonly populator: Populator;
   readonly users: VolumeUsers;
   readonly operations: Pick<Operations, 'begin' | 'list'>;
-  readonly dockerVolumes: Pick<DockerVolumes, 'register'>;
+  readonly engine: Pick<DockerClient, 'registerVolume'>;
 }
 
 const texts = z.record(z.string(), z.string());
@@ -164,10 +164,10 @@ class PopulatingSteps<Source> {
   }
 
   async prepare(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
-    const { dockerVolumes, populator } = this.#deps;
+    const { engine, populator } = this.#deps;
     const { volume, target } = operation.parameters;
     if (target.isNew) {
-      if (target.docker !== undefined) await dockerVolumes.register(ctx, volume, target.docker);
+      if (target.docker !== undefined) await engine.registerVolume(ctx, volume, target.docker);
       return;
     }
     const snapshot = await populator.reuse(ctx, this.#populationOf(operation));

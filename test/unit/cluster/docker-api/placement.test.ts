@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { ContainerSpec } from '../../../../src/docker/container-spec.js';
 import { FormerContainers } from '../../../../src/cluster/docker-api/former-containers.js';
 import { HostFiles } from '../../../../src/cluster/docker-api/host-files.js';
 import { chooseHost, explainHost } from '../../../../src/cluster/docker-api/placement.js';
+import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';
 
 const shop = { 'com.docker.compose.project': 'shop' };

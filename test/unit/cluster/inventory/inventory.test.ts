@@ -44,7 +44,7 @@ function start(duplicate: { host: string | null } = { host: null }): InventoryRe
     log,
     pauseMs: 1,
     engine: {
-      containers: () => {
+      userContainers: () => {
         calls += 1;
         return containers
           ? Promise.resolve(containers)

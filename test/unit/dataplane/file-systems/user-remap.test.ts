@@ -4,6 +4,7 @@ import { followUserRemap } from '../../../../src/dataplane/file-systems/data-dir
 import type { EngineInfo } from '../../../../src/docker/about-engine.js';
 import { type RemapFacts, remappedRootOf } from '../../../../src/lib/user-remap.js';
 import { createLog } from '../../../../src/log.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const remapped = { SecurityOptions: ['name=userns'], DockerRootDir: '/var/lib/docker/100000.200000' };
@@ -11,7 +12,7 @@ const plain = { SecurityOptions: ['name=seccomp'], DockerRootDir: '/srv/docker/2
 
 function ownerOnHost(facts: RemapFacts, uid: number, gid: number) {
   const remappedRoot = remappedRootOf(facts);
-  const info: EngineInfo = { id: '', hostname: '', version: '', labels: {}, facts: {}, dataRoot: '' };
+  const info = stub<EngineInfo>({ id: '', hostname: '', version: '', labels: {}, facts: {}, dataRoot: '' });
   const engine = { info: () => Promise.resolve({ ...info, ...(remappedRoot && { remappedRoot }) }) };
   return followUserRemap(ctx, engine)({ uid, gid });
 }

@@ -20,6 +20,7 @@ import { specHashOf } from '../../../../src/dataplane/roles/role-directory.js';
 import type { Engine } from '../../../../src/docker/engine.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
+import { stub } from '../../../support/stub.js';
 
 const NAME = 'openebs-target-v1';
 const within = (ms: number): Ctx => ({
@@ -97,11 +98,8 @@ class FakeRole {
 /** An engine that rejects all calls except the given ones. */
 function fakeEngine(given: Partial<Engine>): Engine {
   const refuse = (call: string) => () => Promise.reject(new AppError('internal', `unexpected call: ${call}`));
-  return {
+  return stub<Engine>({
     answers: refuse('answers'),
-    info: refuse('info'),
-    runJob: refuse('runJob'),
-    startJob: refuse('startJob'),
     ensureImage: refuse('ensureImage'),
     imageState: () => 'ready',
     cephImage: {
@@ -110,26 +108,13 @@ function fakeEngine(given: Partial<Engine>): Engine {
       prepare: refuse('prepare'),
       require: refuse('require'),
     },
-    findsDirectory: refuse('findsDirectory'),
     ownContainers: refuse('ownContainers'),
     removeOrphanedContainers: refuse('removeEnded'),
-    removeOlderImages: refuse('removeOlderImages'),
     ensureContainer: refuse('ensureContainer'),
     removeContainer: refuse('removeContainer'),
     createAsleep: refuse('createAsleep'),
-    volumesBeside: refuse('volumesBeside'),
-    containers: refuse('containers'),
-    volumeUsers: refuse('volumeUsers'),
-    localVolumes: refuse('localVolumes'),
-    mountsOf: refuse('mountsOf'),
-    stoppedContainers: refuse('stoppedContainers'),
-    inspectContainer: refuse('inspectContainer'),
-    startContainer: refuse('startContainer'),
-    stopContainer: refuse('stopContainer'),
-    followersOf: refuse('followersOf'),
-    runningUsers: refuse('runningUsers'),
     ...given,
-  };
+  });
 }
 
 let repairs: string[] = [];

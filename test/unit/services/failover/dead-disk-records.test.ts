@@ -35,7 +35,7 @@ async function openHost() {
   });
   engine.images.set('image', {});
   await engine.create(ctx, 'containers', 'web', SPEC);
-  await engine.start(ctx, 'web');
+  await engine.startContainer(ctx, 'web');
   const failovers = new FailoverRecords(state, cache);
   const observed = { node: 'one', containers: [engine.containers.get('web')!.id] };
   const lists = { running: ['web'], problems: [], volumes: [], namesakes: [] };
@@ -60,7 +60,6 @@ async function openHost() {
       nodes: () => [],
       isOfCluster: () => true,
     }),
-    standbyEngine: stub<ProtectionDeps['standbyEngine']>({ usedMemoryBytes: () => Promise.resolve(0) }),
   });
   const protection = new Protection({ ...ctx, signal: stopping.signal }, deps);
   const refusals = () => testDisks.mock.settledResults.filter(({ type }) => type === 'rejected').length;
@@ -79,7 +78,7 @@ async function openHost() {
 }
 
 it.each<[string, (engine: MemoryEngine) => unknown, object | null]>([
-  ['has ended', (engine) => engine.stop(ctx, 'web'), { running: [] }],
+  ['has ended', (engine) => engine.stopContainer(ctx, 'web'), { running: [] }],
   ['is gone', (engine) => engine.containers.delete('web'), null],
 ])('records that the container %s only when the disk works', async (_, harm, expected) => {
   const { checkTwice, engine, now, record, repairDisk } = await openHost();
@@ -108,7 +107,7 @@ it('withdraws the older version when it finds a new container', async () => {
   const { engine, now, protection } = await openHost();
   engine.containers.clear();
   await engine.create(ctx, 'containers', 'web', SPEC);
-  await engine.start(ctx, 'web');
+  await engine.startContainer(ctx, 'web');
   protection.check(NAME);
   await eventually(() => {
     expect(now()).toMatchObject({ version: null });

@@ -70,7 +70,7 @@ describe('its containers', () => {
   beforeEach(async () => {
     engine.images.set('image', {});
     await engine.create(ctx, 'containers', 'web', { Image: 'image' });
-    await engine.start(ctx, 'web');
+    await engine.startContainer(ctx, 'web');
     await host.write(evicted, projectIs({ node: 'two', standby: 'three' }));
   });
 

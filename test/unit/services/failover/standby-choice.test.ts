@@ -34,9 +34,7 @@ class Host {
   readonly engine = new MemoryEngine();
   readonly files = new Map<string, string>();
   readonly bundles: string[] = [];
-  info: JsonObject = { NCPU: 4, Runtimes: { runc: {} }, Plugins: { Log: ['local'] } };
   former: Record<string, string> = {};
-  mounted: string[] = [];
   isAway = false;
   isDrained = false;
   isFull = false;
@@ -102,13 +100,6 @@ function depsOf(node: string): ProtectionDeps {
       nodes: () => [...NODES],
       isDrained: (other) => hosts[other]!.isDrained,
     }),
-    standbyEngine: stub<ProtectionDeps['standbyEngine']>({
-      info: () => Promise.resolve(hosts[node]!.info),
-      mountedPaths: () => Promise.resolve(hosts[node]!.mounted),
-      localVolumes: () => Promise.resolve([]),
-      plugins: () => Promise.resolve([]),
-      usedMemoryBytes: () => Promise.resolve(0),
-    }),
   });
 }
 
@@ -123,7 +114,7 @@ async function coverOf(HostConfig: JsonObject = {}, before: Partial<Cover> = {})
     Labels,
     HostConfig,
   });
-  await one.engine.start(ctx, 'web');
+  await one.engine.startContainer(ctx, 'web');
   const observed = (await observe(ctx, deps, NAME))!;
   const assessment = await assess(ctx, deps, observed, await readComposeFiles(ctx, deps, observed));
   const record = stub<FailoverRecord>({ name: NAME, standby: null, version: null, ...before });
@@ -231,7 +222,9 @@ describe('the choice of a standby', () => {
     for (const host of [one, two, three]) host.files.set('/srv/conf', host === one ? 'newer' : 'older');
     two.former = { '/srv/conf': digestOf(older) };
     expect(await coverOf({ Binds })).toMatchObject({ standby: 'two' });
-    two.mounted = ['/srv/conf'];
+    two.engine.images.set('reader', {});
+    await two.engine.create(ctx, 'containers', 'reader', { Image: 'reader', HostConfig: { Binds } });
+    await two.engine.startContainer(ctx, 'reader');
     expect(await coverOf({ Binds })).toMatchObject({ standby: null });
     expect(isReplaceable(older, digestOf(older), ['renamed'])).toBe(false);
   });

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { decodeStateBackup, encodeStateBackup } from '../../../../src/cluster/state-backup/format.js';
-import type { EngineInfo } from '../../../../src/docker/about-engine.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
@@ -112,7 +111,6 @@ class Host {
         save: (list) => Promise.resolve(void (this.list = list)),
         held: () => Promise.resolve(held()),
       },
-      engineInfo: () => Promise.resolve(stub<EngineInfo>({ dataRoot: '/var/lib/docker' })),
       engineRun: () => run,
       isCutOffFromTarget: () => Promise.resolve(false),
       sharesEngine: true,
@@ -150,7 +148,7 @@ async function protect(
 ): Promise<void> {
   const name = `container.${container}`;
   await one.engine.create(ctx, 'containers', container, { Image: 'image', ...spec });
-  await one.engine.start(ctx, container);
+  await one.engine.startContainer(ctx, container);
   const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
   const source = { directory: '', files: [], envFiles: [] };
   const deployment = { source, files: [], services: null, volumes: [], images: [] };
@@ -180,7 +178,7 @@ const untilTakeover = (fields: object) =>
 
 /** Makes each start on a host fail, until the returned spy is restored. */
 const failStarts = (host: Host, message: string) =>
-  vi.spyOn(host.engine, 'start').mockRejectedValue(new AppError('internal', message));
+  vi.spyOn(host.engine, 'startContainer').mockRejectedValue(new AppError('internal', message));
 
 beforeEach(async () => {
   state = createMemoryState();
@@ -368,7 +366,7 @@ describe('a host whose disk fails', () => {
     async (node) => {
       const handOver = await useVolume(node);
       const starts = failStarts(two, "error while mounting volume 'data'");
-      for (const method of ['inspect', 'stop'] as const)
+      for (const method of ['inspect', 'stopContainer'] as const)
         vi.spyOn(one.engine, method).mockImplementation(never);
       one.diskFailingMs = LONG_ENOUGH_MS;
       await eventually(() => {
@@ -434,7 +432,7 @@ describe('a host whose disk fails', () => {
 
   it('gives a project back that it was starting', async () => {
     await protect('web');
-    const starts = vi.spyOn(two.engine, 'start').mockImplementation(never);
+    const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
     await one.fail();
     await eventually(() => {
       expect(starts).toHaveBeenCalled();
@@ -471,7 +469,7 @@ describe('the new host', () => {
     await quiet();
     expect(starts).toHaveBeenCalledTimes(MOST_TRIES);
     starts.mockRestore();
-    await two.engine.start(ctx, 'web');
+    await two.engine.startContainer(ctx, 'web');
     await untilRunsOn(two);
   });
 
@@ -518,7 +516,7 @@ describe('the new host', () => {
     const names = ['a', 'b', 'c', 'd', 'e', 'web'];
     for (const name of names) await protect(name);
     const gate = Promise.withResolvers<undefined>();
-    const starts = vi.spyOn(two.engine, 'start').mockReturnValue(gate.promise);
+    const starts = vi.spyOn(two.engine, 'startContainer').mockReturnValue(gate.promise);
     await one.fail();
     await eventually(() => {
       expect(starts).toHaveBeenCalledTimes(MOST_STARTS);

@@ -43,7 +43,6 @@ beforeEach(() => {
     engine,
     syncOnHost: () => Promise.resolve(),
     denyVolumeOnce: (name, call) => engine.forgetting(name, call),
-    containers: stub<FailoverDeps['containers']>({ volumeUsers: () => Promise.resolve([]) }),
     records: stub<FailoverDeps['records']>({
       fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })),
     }),
@@ -234,7 +233,7 @@ describe('a volume that the engine knows without labels', () => {
   });
 
   it('stays as it is while a stopped container has it', async () => {
-    vi.spyOn(deps.containers, 'volumeUsers').mockImplementation((_ctx, _name, which) =>
+    vi.spyOn(engine, 'volumeUsers').mockImplementation((_ctx, _name, which) =>
       Promise.resolve(which === 'all' ? ['stopped'] : []),
     );
     await failOver(bundle);

@@ -34,7 +34,7 @@ async function start(): Promise<ImportHost> {
   await addContainer(host, 'sidecar', { NetworkMode: `container:${engine.containers.get('db')!.id}` });
   await addContainer(host, 'job', { Binds: ['shop_files:/data'] });
   await addContainer(host, 'web', {});
-  for (const name of ['db', 'sidecar', 'web']) await engine.start(ctx, name);
+  for (const name of ['db', 'sidecar', 'web']) await engine.startContainer(ctx, name);
   engine.changes.length = 0;
   return host;
 }
@@ -172,7 +172,7 @@ it.each([
   const host = await start();
   after(host, job, count, () => {
     host.engine.directories.set(directoryOf('shop_db'), 'newer');
-    return host.engine.start(ctx, 'db');
+    return host.engine.startContainer(ctx, 'db');
   });
   await end(host, importShop(host));
   await expectImported(host, 'newer');
@@ -454,7 +454,7 @@ it('keeps the files of a local volume that Docker has created while the plugin w
     await engine.create(ctx, 'volumes', 'shop_db', { Driver: 'local' });
     engine.directories.set(directoryOf('shop_db'), 'late');
     await addContainer(host, 'stranger', { Binds: ['shop_db:/data'] }, {});
-    await engine.start(ctx, 'stranger');
+    await engine.startContainer(ctx, 'stranger');
   });
   expect(remark).toContain('the local volume shop_db-meanwhile has what containers wrote');
   const kept = ['original', 'meanwhile'].map((one) => engine.directories.get(directoryOf(`shop_db-${one}`)));
@@ -475,7 +475,7 @@ it('starts the containers with a remark if it cannot copy the last changes of a 
   engine.directories.set('/srv/log', 'a');
   await addBoundVolume(host, 'log', '/srv/log');
   await addContainer(host, 'reader', { Binds: ['log:/data'] });
-  await engine.start(ctx, 'reader');
+  await engine.startContainer(ctx, 'reader');
   host.beforeJob = () => {
     if (!engine.containers.has('reader'))
       engine.directories.set('/srv/log', `${engine.directories.get('/srv/log')!}x`);
@@ -519,7 +519,7 @@ it('refuses a directory that containers write to through its parent or a bound v
   };
   for (const [name, bind] of Object.entries(binds)) {
     await addContainer(host, name, { Binds: [bind] });
-    await host.engine.start(ctx, name);
+    await host.engine.startContainer(ctx, name);
   }
   await expect(importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' })).rejects.toThrow(
     /in use by parent(,| and) through: stop/,

@@ -13,6 +13,7 @@ import { observeContainers } from '../../../../src/services/projects/observation
 import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/projects/project-requests.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import { containerShape } from '../../../../src/docker/shapes.js';
 import { LARGE, type Node, ProjectCluster } from '../../../fakes/project-cluster.js';
 import { type ComposeFile, configurationOf } from '../../../fakes/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -151,7 +152,7 @@ describe('a move', () => {
     const held = holdPass('first');
     const begun = await begin();
     const release = await held;
-    await cluster.one.engine.stop(ctx, 'shop-web');
+    await cluster.one.engine.stopContainer(ctx, 'shop-web');
     release();
     expect(await ended(begun)).toMatchObject({ state: 'succeeded' });
     expect([cluster.running('two'), cluster.two.engine.containers.size]).toEqual([['shop-db'], 2]);
@@ -268,7 +269,7 @@ describe('before anything stops, a move', () => {
     },
     'other containers use its volume data: stop report first': async () => {
       await outsider('one', 'report', { HostConfig: { Binds: ['data:/data'] } });
-      await cluster.one.engine.start(ctx, 'report');
+      await cluster.one.engine.startContainer(ctx, 'report');
     },
     'host two has a local volume with the name assets': async () => {
       await cluster.one.createVolume('assets', '');
@@ -618,7 +619,7 @@ it('a container that restarts once, or whose health is not known yet, gets time'
     { Health: { Status: 'healthy' } },
   ];
   vi.spyOn(engine, 'inspect').mockImplementation(() =>
-    Promise.resolve({ State: { Running: true, ...states.shift() } }),
+    Promise.resolve(containerShape.parse({ State: { Running: true, ...states.shift() } })),
   );
   await untilSettled(ctx, engine, containers.slice(0, 1), 0);
   expect(states).toEqual([]);

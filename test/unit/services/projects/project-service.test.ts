@@ -173,8 +173,8 @@ describe('a rollback', () => {
     await shop.up(chain);
     shop.engine.containers.get('shop-migrate')!.isRunning = false;
     await succeeded(beginSnapshot('good', chain));
-    const start = shop.engine.start.bind(shop.engine);
-    vi.spyOn(shop.engine, 'start').mockImplementation(async (_ctx, name) => {
+    const start = shop.engine.startContainer.bind(shop.engine);
+    vi.spyOn(shop.engine, 'startContainer').mockImplementation(async (_ctx, name) => {
       if (name === 'shop-db') await setImmediate();
       await start(ctx, name);
     });
@@ -221,7 +221,7 @@ describe('a rollback', () => {
       Image: 'db:2',
       HostConfig: { Binds: ['data:/data'] },
     });
-    await shop.engine.start(ctx, name);
+    await shop.engine.startContainer(ctx, name);
   };
   it.for<[string, () => unknown]>([
     ['image db:1 with the ID', () => shop.engine.images.delete([...shop.engine.images.keys()][0]!)],

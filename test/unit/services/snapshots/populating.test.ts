@@ -66,7 +66,7 @@ class PopulatingCluster extends UndoCluster {
     const register = (_ctx: Ctx, name: string) => Promise.resolve(void this.registered.push(name));
     const { populator, users } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const kind = populatingKind(
-      { ...parts, populator, users, dockerVolumes: { register } },
+      { ...parts, populator, users, engine: { registerVolume: register } },
       {
         name: 'refill',
         source: z.string(),

@@ -109,7 +109,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
       ...engineWith(() => []),
       answers: () => Promise.resolve(engineUp),
       volumeUsers: () => (users instanceof AppError ? Promise.reject(users) : Promise.resolve(users)),
-      inspectContainer: (_ctx, name) => {
+      containerState: (_ctx, name) => {
         const state = notRunning[name] ?? 'running';
         return state instanceof AppError
           ? Promise.reject(state)

@@ -34,8 +34,7 @@ beforeEach(() => {
     close: setFrozen(false),
   };
   stopping = new StoppingContainers({
-    inspectContainer: (_ctx, id) =>
-      Promise.resolve(stub<ContainerState>({ state: 'running', volumes: [id] })),
+    containerState: (_ctx, id) => Promise.resolve(stub<ContainerState>({ state: 'running', volumes: [id] })),
   });
   pauses = new WritePauses({
     freezer: { open: () => Promise.resolve(freeze) },

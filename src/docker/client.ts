@@ -1,0 +1,275 @@
+/**
+ * The plugin's client of a Docker engine, on this host or on another one.
+ *
+ * The abstract methods are requests: http-client.ts sends them, and the tests answer them from memory. The other
+ * methods are queries that combine such requests, so they are the same for both.
+ */
+import type { Ctx } from '../context.js';
+import {
+  composeProjectOf,
+  type InspectImage,
+  isOwnContainer,
+  PROJECT_LABEL,
+} from '../lib/container-labels.js';
+import type { JsonObject } from '../lib/json.js';
+import type { EngineInfo } from './about-engine.js';
+import type { ShellCommand } from './container-commands.js';
+import {
+  type ContainerState,
+  containerStateOf,
+  followersAmong,
+  type RunningContainer,
+  runningContainerOf,
+  type StoppedContainer,
+} from './container-state.js';
+import { type ListedContainer, type LocalVolume, nameOf, pluginVolumesOf } from './containers.js';
+import type {
+  Collection,
+  Container,
+  ContainerSummary,
+  Endpoint,
+  Inspection,
+  RestartPolicy,
+  Summary,
+  TextMap,
+} from './shapes.js';
+
+/** The filters of Docker's API, such as `{ status: ['running'] }`. */
+export type Filters = Readonly<Record<string, readonly string[]>>;
+
+/** One of the networks that have the same name. */
+export interface NamedNetwork {
+  readonly id: string;
+  /** True if a container needs this very network, also one that has stopped. */
+  readonly isUsed: boolean;
+}
+
+/** What a create has told the engine about a volume. */
+export interface VolumeMetadata {
+  readonly labels: TextMap;
+  readonly options: TextMap;
+}
+
+/** The states of a container that has its volumes mounted. One that waits for a restart has unmounted them. */
+const MOUNTING = ['running', 'paused'];
+/** The states of a container that does not run, and can start. */
+const STOPPED = ['created', 'restarting', 'exited'];
+/** The states that `docker ps` shows. */
+const ACTIVE = [...MOUNTING, 'restarting'];
+
+/**
+ * Each call throws `unavailable` while the engine does not answer. Each change succeeds if it was made before,
+ * except the creation of a container or a network.
+ *
+ * Unlike for the engine, a name such as `db` never means another container or network whose ID begins with these
+ * characters.
+ */
+export abstract class DockerClient {
+  abstract info(ctx: Ctx): Promise<EngineInfo>;
+
+  /** Returns a word such as `amd64`. It is much cheaper than `info`, for which the engine starts programs. */
+  abstract architecture(ctx: Ctx): Promise<string>;
+
+  /** Includes stopped containers. Of two volumes with the same name, it has the one that containers get. */
+  abstract list<Of extends Collection>(ctx: Ctx, collection: Of, filters?: Filters): Promise<Summary<Of>[]>;
+
+  /**
+   * Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. Of
+   * `networksNamed`, it shows the first. The engine does not answer about a container while it starts it.
+   */
+  abstract inspect<Of extends Collection>(
+    ctx: Ctx,
+    collection: Of,
+    key: string,
+  ): Promise<Inspection<Of> | null>;
+
+  /** Creates a container, a network or a volume from the body that the engine's API takes. */
+  abstract create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void>;
+
+  /**
+   * Removes an object without force. A container leaves its volumes, and an image with other tags loses only
+   * this one.
+   * @throws `conflict` if the object is in use
+   */
+  abstract remove(ctx: Ctx, collection: Collection, key: string): Promise<void>;
+
+  /** @throws `conflict` if the container or one of its networks is gone */
+  abstract startContainer(ctx: Ctx, container: string): Promise<void>;
+
+  /** Stops a container with its own signal and time limit. Succeeds if it is gone. */
+  abstract stopContainer(ctx: Ctx, container: string): Promise<void>;
+
+  abstract setRestartPolicy(ctx: Ctx, containerId: string, policy: RestartPolicy): Promise<void>;
+
+  abstract connect(ctx: Ctx, network: string, container: string, endpoint: Endpoint): Promise<void>;
+
+  /** Returns a file of a container as a tar archive, or null if it does not exist. */
+  abstract readFile(ctx: Ctx, containerId: string, path: string): Promise<Buffer | null>;
+
+  /** Writes what `readFile` has returned, and creates missing directories. */
+  abstract writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void>;
+
+  /**
+   * Runs a command to its end, and returns its exit code; null if its container has ended first. It drops the
+   * output, which can have secrets. The engine cannot stop a command. So this first waits for an equal one,
+   * which an interrupted caller may have left.
+   */
+  abstract runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null>;
+
+  /** The memory of a container's processes, without the page cache; 0 if the engine does not measure it. */
+  abstract usedMemoryBytes(ctx: Ctx, containerId: string): Promise<number>;
+
+  abstract tag(ctx: Ctx, imageId: string, reference: string): Promise<void>;
+
+  /**
+   * Gives the engine the labels and options of a volume that the plugin has created by itself. The engine takes
+   * them only for a name that it has not looked up since its start. `inspect` is such a lookup, and `list` is not.
+   * @throws `conflict` if a local volume has the name
+   */
+  abstract registerVolume(ctx: Ctx, name: string, metadata: VolumeMetadata): Promise<void>;
+
+  /** Returns a function that asks the engine only once for each image. Use a new one for each list of containers. */
+  imageInspector(ctx: Ctx): InspectImage {
+    const known = new Map<string, Promise<unknown>>();
+    return (id) => {
+      const image = known.get(id) ?? this.inspect(ctx, 'images', id);
+      known.set(id, image);
+      return image;
+    };
+  }
+
+  /** All containers, also stopped ones. Leaves out the plugin's own: a host can have hundreds. */
+  async userContainers(ctx: Ctx): Promise<ListedContainer[]> {
+    const inspectImage = this.imageInspector(ctx);
+    const listed: ListedContainer[] = [];
+    for (const container of (await this.list(ctx, 'containers')).filter(isOfUser)) {
+      const project = await composeProjectOf(container, inspectImage);
+      listed.push({
+        id: container.Id,
+        name: nameOf(container),
+        image: container.Image,
+        volumes: pluginVolumesOf(container),
+        ...(project !== '' && { project }),
+      });
+    }
+    return listed;
+  }
+
+  /** The containers that do not run, also those that wait for a restart. Leaves out the plugin's own. */
+  async stoppedContainers(ctx: Ctx): Promise<StoppedContainer[]> {
+    const found = await this.list(ctx, 'containers', { status: STOPPED });
+    return found.filter(isOfUser).map((one) => ({ id: one.Id, volumes: pluginVolumesOf(one) }));
+  }
+
+  /** What the inspection of a container says about its last start. Null if there is no such container. */
+  async containerState(ctx: Ctx, key: string): Promise<ContainerState | null> {
+    const container = await this.inspect(ctx, 'containers', key);
+    return container && containerStateOf(container);
+  }
+
+  /** The IDs of all containers with the label of this project. The label alone proves nothing. */
+  async labeledContainers(ctx: Ctx, project: string): Promise<string[]> {
+    return (await this.list(ctx, 'containers', projectFilter(project))).map(({ Id }) => Id);
+  }
+
+  /** The names of all volumes with the label of this project. */
+  async labeledVolumes(ctx: Ctx, project: string): Promise<string[]> {
+    return (await this.list(ctx, 'volumes', projectFilter(project))).map(({ Name }) => Name);
+  }
+
+  /**
+   * The names of the containers that have this volume of a plugin; by default, of those that have mounted it. One
+   * that mounts it at two paths appears twice, because the engine mounts it twice.
+   */
+  async volumeUsers(ctx: Ctx, volume: string, which: 'running' | 'all' = 'running'): Promise<string[]> {
+    const status = which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING;
+    const found = await this.list(ctx, 'containers', { volume: [volume], status });
+    // The engine's filter also finds similar names, paths in the container, and local volumes.
+    return found.flatMap((container) =>
+      container.Mounts.filter(({ Name, Driver }) => Name === volume && Driver !== 'local').map(() =>
+        nameOf(container),
+      ),
+    );
+  }
+
+  /** The containers that have one of these volumes mounted, or that the engine is about to restart with one. */
+  async runningUsers(ctx: Ctx, volumes: readonly string[]): Promise<RunningContainer[]> {
+    const found = await this.list(ctx, 'containers', { volume: volumes, status: ACTIVE });
+    const users = found.filter((one) => pluginVolumesOf(one).some((name) => volumes.includes(name)));
+    return (await inspectRunning(ctx, this, users)).map(runningContainerOf);
+  }
+
+  /** The other running containers that share the network, processes or IPC of these. A restart of the owner cuts them off. */
+  async followersOf(ctx: Ctx, owners: readonly RunningContainer[]): Promise<RunningContainer[]> {
+    const found = await this.list(ctx, 'containers', { status: ACTIVE });
+    const candidates = found.filter((container) => !isOwnContainer(container));
+    return followersAmong(await inspectRunning(ctx, this, candidates), owners);
+  }
+
+  /** The volumes that all stopped containers with this volume have in common. */
+  async volumesBeside(ctx: Ctx, volume: string): Promise<ReadonlySet<string>> {
+    const found = await this.list(ctx, 'containers', { volume: [volume], status: STOPPED });
+    const [first = [], ...others] = found.map(pluginVolumesOf).filter((volumes) => volumes.includes(volume));
+    return new Set(first.filter((name) => others.every((volumes) => volumes.includes(name))));
+  }
+
+  /** The paths of the host that running containers mount. */
+  async mountedPaths(ctx: Ctx): Promise<string[]> {
+    const running = await this.list(ctx, 'containers', { status: ACTIVE });
+    return running.flatMap(({ Mounts }) => Mounts.map(({ Source }) => Source));
+  }
+
+  /** The volumes of Docker's own driver `local`, by name. */
+  async localVolumes(ctx: Ctx): Promise<ReadonlyMap<string, LocalVolume>> {
+    const volumes = await this.list(ctx, 'volumes', { driver: ['local'] });
+    return new Map(
+      volumes.map(({ Name, Mountpoint, Labels }) => {
+        const project = Labels[PROJECT_LABEL] ?? '';
+        return [Name, { directory: Mountpoint, ...(project !== '' && { project }) }];
+      }),
+    );
+  }
+
+  /** All tags of a repository, each with the repository in front. */
+  async tagsOf(ctx: Ctx, repository: string): Promise<string[]> {
+    const images = await this.list(ctx, 'images', { reference: [repository] });
+    return images.flatMap(({ RepoTags }) => RepoTags).filter((tag) => tag.startsWith(`${repository}:`));
+  }
+
+  /**
+   * The networks with exactly this name: those that containers use first, then the oldest. Engines before version
+   * 25 allow several.
+   */
+  async networksNamed(ctx: Ctx, name: string): Promise<NamedNetwork[]> {
+    const networks = (await this.list(ctx, 'networks')).filter(({ Name }) => Name === name);
+    if (networks.length === 0) return [];
+    const used = (await this.list(ctx, 'containers'))
+      .flatMap(({ NetworkSettings }) => Object.values(NetworkSettings.Networks))
+      .map(({ NetworkID }) => NetworkID);
+    return networks
+      .toSorted(
+        (one, other) => Date.parse(one.Created) - Date.parse(other.Created) || one.Id.localeCompare(other.Id),
+      )
+      .map(({ Id }) => ({ id: Id, isUsed: used.includes(Id) }))
+      .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
+  }
+}
+
+/** Finds the objects with the label of a Compose project. */
+export function projectFilter(project: string): Filters {
+  return { label: [`${PROJECT_LABEL}=${project}`] };
+}
+
+/** A container with a volume of a plugin always counts, so that nothing removes a volume that is in use. */
+function isOfUser(container: ContainerSummary): boolean {
+  return pluginVolumesOf(container).length > 0 || !isOwnContainer(container);
+}
+
+async function inspectRunning(
+  ctx: Ctx,
+  client: DockerClient,
+  listed: readonly ContainerSummary[],
+): Promise<Container[]> {
+  const inspected = await Promise.all(listed.map(({ Id }) => client.inspect(ctx, 'containers', Id)));
+  return inspected.flatMap((one) => (one?.State.Running === true ? [one] : []));
+}

@@ -1,0 +1,253 @@
+/** Sends the requests of `DockerClient` to an engine. */
+import { posix } from 'node:path';
+import type Docker from 'dockerode';
+import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
+import type { JsonObject } from '../lib/json.js';
+import { writeTar } from '../lib/tar.js';
+import { type EngineInfo, readInfo } from './about-engine.js';
+import { DockerClient, type Filters, type VolumeMetadata } from './client.js';
+import { runCommand, type ShellCommand } from './container-commands.js';
+import { type DockerEvent, parseDockerEvent } from './docker-event.js';
+import {
+  call,
+  openStream,
+  orAbsent,
+  readAnswer,
+  request,
+  type RequestOptions,
+  statusOf,
+} from './engine-call.js';
+import {
+  type Collection,
+  type Endpoint,
+  type Inspection,
+  parseInspection,
+  parseList,
+  type RestartPolicy,
+  statsShape,
+  type Summary,
+  versionShape,
+} from './shapes.js';
+
+const PING_TIMEOUT_MS = 1000;
+/** A change of a container can mount or unmount its volumes. This is long enough for one or two. */
+const CHANGE_TIMEOUT_MS = 120_000;
+const DEFAULT_STOP_SECONDS = 10;
+/** How long to wait for a container that the engine never kills. */
+const UNLIMITED_STOP_SECONDS = 600;
+/** A name that the engine can mistake for the beginning of an ID. It shows IDs with at least 12 characters. */
+const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
+
+/** Asks for past events. The times are milliseconds since 1970, by the clock of the engine. */
+export interface EventQuery {
+  readonly sinceMs: number;
+  /** The engine waits for a time that its clock has not reached. */
+  readonly untilMs: number;
+  readonly filters?: Filters;
+}
+
+export class HttpDockerClient extends DockerClient {
+  readonly #docker: Docker;
+
+  /** @param docker from `openEngine` */
+  constructor(docker: Docker) {
+    super();
+    this.#docker = docker;
+  }
+
+  /** True if the API answers now. While the engine starts or stops, its socket is missing or does not answer. */
+  answers(ctx: Ctx): Promise<boolean> {
+    const ping = (signal: AbortSignal) => request(this.#docker, '/_ping', signal);
+    return call(ctx, 'ping the engine', ping, PING_TIMEOUT_MS).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  info(ctx: Ctx): Promise<EngineInfo> {
+    return readInfo(ctx, this.#docker);
+  }
+
+  architecture(ctx: Ctx): Promise<string> {
+    return call(
+      ctx,
+      'query the Docker engine',
+      async (signal) => versionShape.parse(await request(this.#docker, '/version', signal)).Arch,
+    );
+  }
+
+  list<Of extends Collection>(ctx: Ctx, collection: Of, filters?: Filters): Promise<Summary<Of>[]> {
+    const path =
+      collection === 'containers' || collection === 'images' ? `/${collection}/json` : `/${collection}`;
+    const query = { ...(collection === 'containers' && { all: 1 }), ...(filters && { filters }) };
+    return call(ctx, `list the ${collection}`, async (signal) =>
+      parseList(collection, await request(this.#docker, path, signal, { query })),
+    );
+  }
+
+  async inspect<Of extends Collection>(
+    ctx: Ctx,
+    collection: Of,
+    key: string,
+  ): Promise<Inspection<Of> | null> {
+    if (await this.#isUnknownName(ctx, collection, key)) return null;
+    const path =
+      pathOf(collection, key) + (collection === 'networks' || collection === 'volumes' ? '' : '/json');
+    try {
+      return await call(ctx, `inspect ${nounOf(collection)} ${key}`, (signal) =>
+        orAbsent(async () => parseInspection(collection, await request(this.#docker, path, signal)), null),
+      );
+    } catch (reason) {
+      const isAmbiguous = collection === 'networks' && statusOf(AppError.from(reason).cause) === 400;
+      const [first] = isAmbiguous ? await this.networksNamed(ctx, key) : [];
+      if (!first) throw reason;
+      return this.inspect(ctx, collection, first.id);
+    }
+  }
+
+  create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void> {
+    const options =
+      collection === 'containers' ? { query: { name }, body: spec } : { body: { ...spec, Name: name } };
+    return this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+  }
+
+  async remove(ctx: Ctx, collection: Collection, key: string): Promise<void> {
+    if (await this.#isUnknownName(ctx, collection, key)) return;
+    const remove = (signal: AbortSignal) =>
+      orAbsent(() => request(this.#docker, pathOf(collection, key), signal, { method: 'DELETE' }), null);
+    await call(ctx, `remove ${nounOf(collection)} ${key}`, remove, CHANGE_TIMEOUT_MS);
+  }
+
+  async startContainer(ctx: Ctx, container: string): Promise<void> {
+    await this.#rejectUnknownName(ctx, 'containers', container);
+    return this.#post(ctx, `start container ${container}`, `${pathOf('containers', container)}/start`);
+  }
+
+  async stopContainer(ctx: Ctx, container: string): Promise<void> {
+    const inspected = await this.inspect(ctx, 'containers', container);
+    if (inspected === null) return;
+    const seconds = inspected.Config.StopTimeout ?? DEFAULT_STOP_SECONDS;
+    const graceMs = (seconds < 0 ? UNLIMITED_STOP_SECONDS : seconds) * 1000;
+    const path = `${pathOf('containers', container)}/stop`;
+    const stop = (signal: AbortSignal) =>
+      orAbsent(() => request(this.#docker, path, signal, { method: 'POST' }), null);
+    await call(ctx, `stop container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
+  }
+
+  setRestartPolicy(ctx: Ctx, container: string, policy: RestartPolicy): Promise<void> {
+    const path = `${pathOf('containers', container)}/update`;
+    const body = { RestartPolicy: policy };
+    return this.#post(ctx, `change the restart policy of container ${container}`, path, { body });
+  }
+
+  async connect(ctx: Ctx, network: string, container: string, endpoint: Endpoint): Promise<void> {
+    await this.#rejectUnknownName(ctx, 'networks', network);
+    await this.#rejectUnknownName(ctx, 'containers', container);
+    const path = `${pathOf('networks', network)}/connect`;
+    const body = { Container: container, EndpointConfig: endpoint };
+    return this.#post(ctx, `connect container ${container} to network ${network}`, path, { body });
+  }
+
+  readFile(ctx: Ctx, container: string, path: string): Promise<Buffer | null> {
+    const archive = `${pathOf('containers', container)}/archive`;
+    const read = async (signal: AbortSignal) =>
+      readAnswer(await openStream(this.#docker, archive, signal, { query: { path } }));
+    const what = `read ${path} in container ${container}`;
+    return call(ctx, what, (signal) => orAbsent(() => read(signal), null), CHANGE_TIMEOUT_MS);
+  }
+
+  async writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void> {
+    await this.#rejectUnknownName(ctx, 'containers', container);
+    const target = this.#docker.getContainer(container);
+    const write = async (abortSignal: AbortSignal) => {
+      // The archive has only the last part of the path, and the engine unpacks it only into a directory that exists.
+      await target.putArchive(writeTar([{ name: path.slice(1), content: '' }]), { path: '/', abortSignal });
+      await target.putArchive(archive, { path: posix.dirname(path), abortSignal });
+    };
+    await call(ctx, `write ${path} in container ${container}`, write, CHANGE_TIMEOUT_MS);
+  }
+
+  runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null> {
+    return runCommand(ctx, this.#docker, command);
+  }
+
+  usedMemoryBytes(ctx: Ctx, container: string): Promise<number> {
+    const path = `${pathOf('containers', container)}/stats`;
+    const query = { stream: false, 'one-shot': true };
+    return call(ctx, `measure container ${container}`, async (signal) => {
+      const answer = await orAbsent(() => request(this.#docker, path, signal, { query }), null);
+      const { anon, total_rss } = statsShape.parse(answer).memory_stats.stats;
+      return anon ?? total_rss ?? 0;
+    });
+  }
+
+  tag(ctx: Ctx, imageId: string, reference: string): Promise<void> {
+    // A colon before the last slash belongs to the port of a registry.
+    const [, repo = reference, tag = 'latest'] = /^(.*):([^/]*)$/.exec(reference) ?? [];
+    const path = `${pathOf('images', imageId)}/tag`;
+    return this.#post(ctx, `tag image ${reference}`, path, { query: { repo, tag } });
+  }
+
+  async registerVolume(ctx: Ctx, name: string, { labels, options }: VolumeMetadata): Promise<void> {
+    // The plugin can be installed under any name.
+    const driver = (await this.list(ctx, 'volumes')).find(({ Name }) => Name === name)?.Driver;
+    if (driver === undefined) throw new AppError('unavailable', `Docker does not list volume ${name} yet`);
+    if (driver === 'local')
+      throw new AppError('conflict', `Docker has a local volume ${name}: remove it, or choose another name`);
+    const body = { Name: name, Driver: driver, Labels: labels, DriverOpts: options };
+    await call(ctx, `register volume ${name}`, (signal) =>
+      request(this.#docker, '/volumes/create', signal, { method: 'POST', body }),
+    );
+  }
+
+  /** The engine remembers 256 events, and none after a restart. */
+  pastEvents(ctx: Ctx, { sinceMs, untilMs, filters }: EventQuery): Promise<DockerEvent[]> {
+    const [since, until] = [sinceMs, untilMs].map((ms) => (ms / 1000).toFixed(3));
+    const query = { since, until, ...(filters && { filters }) };
+    return call(ctx, 'read past events', async (signal) => {
+      const answer = await readAnswer(await openStream(this.#docker, '/events', signal, { query }));
+      return answer
+        .toString()
+        .split('\n')
+        .flatMap((line) => parseDockerEvent(line) ?? []);
+    });
+  }
+
+  /**
+   * True if nothing has this name, and the engine would search the IDs instead. It asks for a list, because
+   * several matching IDs are an error.
+   */
+  async #isUnknownName(ctx: Ctx, collection: Collection, key: string): Promise<boolean> {
+    if (!HEXADECIMAL_NAME.test(key)) return false;
+    const filters = { name: [key] };
+    if (collection === 'containers')
+      return !(await this.list(ctx, collection, filters)).some(({ Names }) => Names.includes(`/${key}`));
+    if (collection === 'networks')
+      return !(await this.list(ctx, collection, filters)).some(({ Name }) => Name === key);
+    return false;
+  }
+
+  async #rejectUnknownName(ctx: Ctx, collection: Collection, key: string): Promise<void> {
+    if (await this.#isUnknownName(ctx, collection, key))
+      throw new AppError('conflict', `${nounOf(collection)} ${key} no longer exists`);
+  }
+
+  /** The engine also answers 404 for a missing image or network. An operation must not retry that, as it does when the engine is down. */
+  async #post(ctx: Ctx, what: string, path: string, options: RequestOptions = {}): Promise<void> {
+    const post = (signal: AbortSignal) =>
+      request(this.#docker, path, signal, { ...options, method: 'POST' }).catch((cause: unknown) => {
+        throw statusOf(cause) === 404 ? AppError.from(cause, 'conflict', `cannot ${what}`) : cause;
+      });
+    await call(ctx, what, post, CHANGE_TIMEOUT_MS);
+  }
+}
+
+function pathOf(collection: Collection, key: string): string {
+  // The reference of an image can contain slashes.
+  return `/${collection}/${key.split('/').map(encodeURIComponent).join('/')}`;
+}
+
+function nounOf(collection: Collection): string {
+  return collection.slice(0, -1);
+}
