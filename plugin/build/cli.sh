@@ -12,7 +12,7 @@ static=$build/docker-openebs-static
 work=$build/cli
 
 [ -e "$top/node_modules/esbuild" ] || die 'the npm packages are not installed' 'run: npm ci'
-hash=$(hash_text "$node_version $(hash_of src/cli src/lib package.json package-lock.json plugin/build/cli.sh)")
+hash=$(hash_text "$node_version $(hash_of src package.json package-lock.json plugin/build/cli.sh)")
 
 is_built() { [ -x "$1" ] && [ "$(cat "$work/$(basename "$1").hash" 2>/dev/null)" = "$hash" ]; }
 
@@ -36,7 +36,7 @@ build_script() {
     build_page
     # dynamic-import=false: puts modules that are loaded later into the same file, because an executable that contains Node has
     # no import().
-    PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli/main.ts" --bundle --platform=node --target=node18 --format=cjs \
+    PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" --bundle --platform=node --target=node18 --format=cjs \
         --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" \
         --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--outfile=$work/docker-openebs" ||
         die 'esbuild cannot bundle src/cli' 'see the messages above'

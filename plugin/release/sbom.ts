@@ -99,7 +99,7 @@ function programPackages(tree: string): Component[] {
 function commandPackages(): Component[] {
   const { metafile } = buildSync({
     absWorkingDir: TOP,
-    entryPoints: ['src/cli/main.ts', 'src/cli/dashboard/page/main.tsx', 'src/cli/dashboard/page/style.css'],
+    entryPoints: ['src/cli-main.ts', 'src/cli/dashboard/page/main.tsx', 'src/cli/dashboard/page/style.css'],
     bundle: true,
     platform: 'node',
     metafile: true,

@@ -80,8 +80,8 @@ async function run(program: Program): Promise<ExitCode> {
 
 /** Runs the provider service. Compose does not pass docker's own flags on, so they come from its command line. */
 async function answerCompose(program: Program, args: readonly string[]): Promise<ExitCode> {
-  const { findCompose, readComposeCall } = await import('./projects/compose-call.js');
-  const { runProvider } = await import('./projects/provider.js');
+  const { findCompose, readComposeCall } = await import('../services/projects/cli/compose-call.js');
+  const { runProvider } = await import('../services/projects/cli/provider.js');
   const compose = await findCompose();
   const connect = () => createContext(program, splitGlobals(compose?.args ?? []).globals);
   return runProvider(

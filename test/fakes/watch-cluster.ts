@@ -3,7 +3,7 @@ import { type Backup, VOLUME_FILE } from '../../src/services/backups/format.js';
 import { type BackupWatch, buildBackupWatch } from '../../src/services/backups/watch/build.js';
 import { Notifications } from '../../src/services/backups/watch/notifications.js';
 import type { VerificationRequest } from '../../src/services/backups/watch/verification.js';
-import { backupFindings } from '../../src/cli/status/backup-findings.js';
+import { backupFindings } from '../../src/services/backups/cli/status.js';
 import type { Documents } from '../../src/cli/status/finding.js';
 import type { Ctx } from '../../src/context.js';
 import type { OperationKind } from '../../src/operations/operation.js';

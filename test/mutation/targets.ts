@@ -51,7 +51,7 @@ export const TARGETS: readonly Target[] = [
     sources: [
       'services/backups/making/retention.ts',
       'services/backups/repositories/integrity.ts',
-      'cli/backups/repair.ts',
+      'services/backups/cli/repair.ts',
     ],
     tests: ['unit/services/backups/making', 'unit/services/backups/integrity'],
   },

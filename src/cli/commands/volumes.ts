@@ -77,7 +77,7 @@ export const volumeCommands: readonly Command[] = [
       pool: optional(text('POOL'), 'The new pool, if it has another name than the present one'),
       restart: flag('Stop the containers that use the volume, and start them again afterwards'),
     },
-    load: async () => (await import('../move.js')).moveVolume,
+    load: async () => (await import('../../services/moves/cli/move.js')).moveVolume,
   }),
   withOptions({
     name: 'volume update',

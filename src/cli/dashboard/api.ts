@@ -4,7 +4,7 @@ import type { AdminClient } from '../clients.js';
 import { eventRow } from '../events.js';
 import { namesOfNodes } from '../nodes.js';
 import { size } from '../output/table.js';
-import { describeCost, UNASKED_HOLD_MS } from '../snapshot-cost.js';
+import { describeCost, UNASKED_HOLD_MS } from '../../services/snapshots/cli/cost.js';
 import type { Cost, EventRows, History, PointInTime } from './messages.js';
 import { createOverviewReader } from './overview.js';
 import type { Api } from './server.js';

@@ -6,7 +6,7 @@ import type { FailoverView } from '../../services/failover/view.js';
 import type { AdminClient } from '../clients.js';
 import { namesOfNodes, shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
-import { standbyOf } from '../projects/standbys.js';
+import { standbyOf } from '../../services/failover/cli/standbys.js';
 import { spaceOf } from '../status/ceph-findings.js';
 import { findingsOf } from '../status/cluster-findings.js';
 import { readCeph, readDocuments, readProjectProblems } from '../status/documents.js';

@@ -3,17 +3,17 @@ import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { count } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
-import { backupFindings } from './backup-findings.js';
+import { backupFindings } from '../../services/backups/cli/status.js';
 import { cephFindings } from './ceph-findings.js';
 import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
-import { failoverFindings } from './failover-findings.js';
+import { failoverFindings } from '../../services/failover/cli/status.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
 import { observationFindings } from './registrator-findings.js';
-import { projectFindings } from './project-findings.js';
+import { projectFindings } from '../../services/projects/cli/status.js';
 
 /** Returns the problems first, then the notes. In each group the most serious finding is first, because it may cause the others. */
 export function findingsOf(documents: Documents): Finding[] {

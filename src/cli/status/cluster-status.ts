@@ -7,7 +7,7 @@ import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
-import { backupsLine } from './backup-findings.js';
+import { backupsLine } from '../../services/backups/cli/status.js';
 import { type Space, spaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { readDocuments } from './documents.js';

@@ -1,7 +1,7 @@
 /** What `project ls` and `status` make of the records. */
 import { describe, expect, it } from 'vitest';
-import { withStandbys } from '../../../../src/cli/projects/standbys.js';
-import { failoverFindings } from '../../../../src/cli/status/failover-findings.js';
+import { withStandbys } from '../../../../src/services/failover/cli/standbys.js';
+import { failoverFindings } from '../../../../src/services/failover/cli/status.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { listFailovers } from '../../../../src/services/failover/view.js';

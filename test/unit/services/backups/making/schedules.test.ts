@@ -4,7 +4,7 @@ import { changeBackupDefault, readBackupDefault } from '../../../../../src/servi
 import { identityOf, tagsOf, VOLUME_FILE } from '../../../../../src/services/backups/format.js';
 import type { Removal } from '../../../../../src/services/backups/repositories/integrity.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
-import { repairRepository } from '../../../../../src/cli/backups/repair.js';
+import { repairRepository } from '../../../../../src/services/backups/cli/repair.js';
 import type { AdminClient } from '../../../../../src/cli/clients.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
 import { PROJECT_LABEL } from '../../../../../src/lib/container-labels.js';

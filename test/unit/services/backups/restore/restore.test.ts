@@ -11,7 +11,7 @@ import {
 } from '../../../../../src/services/backups/format.js';
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/services/backups/watch/notifications.js';
-import { backupFindings } from '../../../../../src/cli/status/backup-findings.js';
+import { backupFindings } from '../../../../../src/services/backups/cli/status.js';
 import type { Documents } from '../../../../../src/cli/status/finding.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';

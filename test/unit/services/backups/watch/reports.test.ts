@@ -1,6 +1,6 @@
 /** What `status`, the metrics and the URLs learn about backups. The tests set the clock, and ask the host without the data. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { backupsLine } from '../../../../../src/cli/status/backup-findings.js';
+import { backupsLine } from '../../../../../src/services/backups/cli/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { keys } from '../../../../../src/cluster/state/keys.js';

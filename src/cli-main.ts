@@ -1,0 +1,61 @@
+/**
+ * `docker openebs`, a plugin of the docker command. Only the metadata is loaded at the start, because docker asks all its
+ * plugins for it before it shows any help.
+ */
+import { once } from 'node:events';
+import { isatty } from 'node:tty';
+
+/** Defined by the build (plugin/build/cli.sh). */
+declare const OPENEBS_VERSION: string | undefined;
+const version = typeof OPENEBS_VERSION === 'string' ? OPENEBS_VERSION : 'unknown';
+
+/** Docker reads this from each plugin before it shows help: https://docs.docker.com/engine/extend/cli_plugins/ */
+const metadata = {
+  SchemaVersion: '0.1.0',
+  Vendor: 'openebs',
+  Version: version,
+  ShortDescription: 'Manage openebs volumes, nodes and clusters',
+};
+
+async function main(args: readonly string[]): Promise<number> {
+  if (args[0] === 'docker-cli-plugin-metadata') {
+    process.stdout.write(`${JSON.stringify(metadata)}\n`);
+    return 0;
+  }
+  const { endWithDocker } = await import('./cli/docker-signals.js');
+  endWithDocker(process.env['DOCKER_CLI_PLUGIN_SOCKET'] ?? '');
+  const { runProgram } = await import('./cli/run.js');
+  return runProgram({
+    args,
+    env: process.env,
+    version,
+    isRoot: process.getuid?.() === 0,
+    input: {
+      get isTerminal() {
+        return isatty(0);
+      },
+      async readLine() {
+        let text = '';
+        for await (const part of process.stdin.setEncoding('utf8')) {
+          text += String(part);
+          if (text.includes('\n')) break;
+        }
+        const [line = ''] = text.split('\n', 1);
+        return line.trim() || null;
+      },
+    },
+    async print(text) {
+      if (!process.stdout.write(text)) await once(process.stdout, 'drain');
+    },
+    printError: (text) => void process.stderr.write(text),
+  });
+}
+
+// `docker openebs events | head` closes the pipe early, which is not an error.
+process.stdout.on('error', (reason: NodeJS.ErrnoException) => {
+  process.exit(reason.code === 'EPIPE' ? 0 : 1);
+});
+
+void main(process.argv.slice(2)).then((code) => {
+  process.exitCode = code;
+});

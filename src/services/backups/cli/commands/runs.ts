@@ -1,0 +1,49 @@
+/** Declares the commands that make backups. */
+import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
+import { text } from '../../../../cli/command-line/values.js';
+import { repositoryName } from './repositories.js';
+import { volumeName } from '../../../../cli/commands/shared.js';
+
+/** The commands `backup create`, `backup release` and `backup default`. */
+export const backupRunCommands: readonly Command[] = [
+  withOptions({
+    name: 'backup create',
+    summary: 'Back up a volume or a Compose project',
+    details:
+      'Works on any host. It reads a snapshot, so containers keep running. The backup of a project has all of its openebs volumes at\n' +
+      'one point in time, and its Compose files. No schedule ever removes a backup that this command has made.',
+    arguments: [{ type: text('VOLUME', volumeName.suggest), isOptional: true }],
+    options: {
+      project: optional(text('NAME'), 'Back up this Compose project'),
+      repo: optional(
+        repositoryName,
+        'Use this repository, not that of the option backup-repo or the default one',
+      ),
+      allowMissingFiles: flag('With --project: accept that files are gone which its last backup has'),
+      yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
+    },
+    load: async () => (await import('../create.js')).createBackup,
+  }),
+  withOptions({
+    name: 'backup release',
+    summary: 'Let the backups expire that were kept because a volume has shrunk',
+    details:
+      'A schedule keeps the last backup from before a volume has lost half of its data. Once you release it, the next scheduled\n' +
+      'backup removes it if it is beyond the numbers of the schedule.',
+    arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isRepeated: true }],
+    options: {
+      always: flag('Also after later drops, until you run the command without this option'),
+    },
+    load: async () => (await import('../create.js')).releaseBackups,
+  }),
+  {
+    name: 'backup default',
+    summary: 'Show or change the backup schedule of all volumes that have none of their own',
+    details:
+      'For example, backup=daily:7,weekly:4 or backup=none, backup-repo=NAME, and backup-verify=weekly. It also counts for\n' +
+      'volumes that exist already. Without OPTION=VALUE the command shows the default.',
+    arguments: [{ type: text('OPTION=VALUE'), isOptional: true, isRepeated: true }],
+    isReadOnly: ({ names }) => names.length === 0,
+    load: async () => (await import('../create.js')).backupDefault,
+  },
+];

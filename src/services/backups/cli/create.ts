@@ -1,0 +1,76 @@
+/** The commands that make a backup, and set the default schedule. */
+import type { InputOf } from '../../../admin/contract.js';
+import { splitPair } from '../../../lib/text.js';
+import { exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { forEachName } from '../../../cli/inspect.js';
+import { followOperation } from '../../../cli/operations.js';
+import { size, table } from '../../../cli/output/table.js';
+import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
+
+interface CreateOptions extends YesOption {
+  readonly project: string | undefined;
+  readonly repo: string | undefined;
+  readonly allowMissingFiles: boolean;
+}
+
+/** The plugin may have to ask all hosts for a project, and lets one of them write its cache to the disk. */
+const BEGIN_TIMEOUT_MS = 120_000;
+/** A first backup over a slow line takes days. */
+const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
+
+/** Runs `backup create`. The backup does not need this command to go on. */
+export const createBackup: Run<CreateOptions> = async ({ names: [volume], options }, context) => {
+  const { admin } = context;
+  const name = volume ?? options.project;
+  if (name === undefined || (volume !== undefined && options.project !== undefined))
+    throw new Failure(exitCodes.usage, 'name either a volume, or a project with --project');
+  if (volume !== undefined && options.allowMissingFiles)
+    throw new Failure(exitCodes.usage, '--allow-missing-files works only with --project');
+  const type = volume === undefined ? 'project' : 'volume';
+  const request: InputOf<'POST', '/v1/backup-runs/cost'> = {
+    type,
+    name,
+    repository: options.repo,
+    allowsMissingFiles: options.allowMissingFiles,
+  };
+  const { cost } = await admin.post('/v1/backup-runs/cost', request, BEGIN_TIMEOUT_MS);
+  const maxHoldMs = cost
+    ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
+    : UNASKED_HOLD_MS;
+  const { id } = await admin.post('/v1/backup-runs', { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
+  context.printError(
+    `The backup goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
+  );
+  await followOperation(context, id, UPLOAD_TIMEOUT_MS);
+  const result = await admin.get('/v1/backup-runs/:id', { id });
+  const rows = result.backups.map((one) => [
+    one.id.slice(0, 8),
+    one.name,
+    result.repository,
+    size(one.sizeBytes),
+    size(one.addedBytes),
+  ]);
+  return {
+    document: result,
+    text: table(['BACKUP', 'VOLUME', 'REPOSITORY', 'SIZE', 'ADDED'], rows),
+    notes: result.notes,
+  };
+};
+
+/** Runs `backup release`. */
+export const releaseBackups: Run<{ readonly always: boolean }> = ({ names, options }, { admin }) =>
+  forEachName(names, 'released', (volume) =>
+    admin.post('/v1/backup-runs/release', { volume, isForGood: options.always }),
+  );
+
+/** Runs `backup default`. */
+export const backupDefault: Run = async ({ names }, { admin }) => {
+  if (names.some((text) => !text.includes('=')))
+    throw new Failure(exitCodes.usage, 'use OPTION=VALUE, such as backup=daily:7');
+  const request = { options: Object.fromEntries(names.map(splitPair)) };
+  const { options } = await (names.length > 0
+    ? admin.post('/v1/backup-default', request)
+    : admin.get('/v1/backup-default'));
+  const texts = Object.entries(options).map((pair) => pair.join('='));
+  return { document: { options }, text: `${texts.join(' ')}\n` };
+};

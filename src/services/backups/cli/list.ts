@@ -1,0 +1,42 @@
+/** The command `backup ls`. */
+import type { BackupMessage } from '../admin-routes.js';
+import { exitCodes, type Run } from '../../../cli/command.js';
+import { size, table } from '../../../cli/output/table.js';
+
+/** Longer than the plugin waits for a repository that does not answer. */
+const LIST_MS = 10 * 60_000;
+
+interface ListOptions {
+  readonly project: string | undefined;
+  readonly repo: string | undefined;
+  readonly quiet: boolean;
+}
+
+/** The command `backup ls`. */
+export const listBackups: Run<ListOptions> = async ({ names: [volume], options }, { admin }) => {
+  const query = { repository: options.repo };
+  const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
+  const backups = answer.backups
+    .filter(({ name, type }) => volume === undefined || (type === 'volume' && name === volume))
+    .filter(({ project }) => options.project === undefined || project === options.project);
+  const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
+  return {
+    document: backups,
+    items: backups,
+    text: options.quiet ? backups.map((one) => `${shortId(one)}\n`).join('') : table(heads, backups.map(row)),
+    notes: answer.problems,
+    exitCode: answer.problems.length === 0 ? exitCodes.ok : exitCodes.failed,
+  };
+};
+
+function shortId({ id }: BackupMessage): string {
+  return id.slice(0, 8);
+}
+
+function row(backup: BackupMessage): readonly string[] {
+  const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
+  const content = type === 'volume' ? name : '(project files)';
+  const toSecond = time.replace(/\.\d+Z$/, 'Z');
+  const why = isKept ? `${kind} (kept)` : kind;
+  return [shortId(backup), content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];
+}

@@ -1,0 +1,140 @@
+/** The commands `backup repo ...`. */
+import type { InputOf } from '../../../admin/contract.js';
+import { newSecret } from '../../../lib/secrets.js';
+import { forShell } from '../../../lib/text.js';
+import type { RepositoryView } from '../repositories/repository-service.js';
+import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from '../../../cli/command.js';
+import { forEachName } from '../../../cli/inspect.js';
+import { size, table } from '../../../cli/output/table.js';
+import { readLine, readText } from './secret-files.js';
+
+/** Longer than the plugin waits for a repository that does not answer. */
+const CHANGE_MS = 10 * 60_000;
+
+interface AccessOptions {
+  readonly passwordFile: string | undefined;
+  readonly user: string | undefined;
+  readonly secretFile: string | undefined;
+  readonly region: string | undefined;
+  readonly caFile: string | undefined;
+  readonly sshKey: string | undefined;
+  readonly knownHosts: string | undefined;
+  readonly limitUpload: number | undefined;
+  readonly limitDownload: number | undefined;
+}
+
+interface AddOptions extends AccessOptions {
+  readonly create: boolean;
+}
+
+interface UpdateOptions extends AccessOptions {
+  readonly url: string | undefined;
+  readonly default: boolean;
+}
+
+interface RemoveOptions {
+  readonly force: boolean;
+}
+
+/** The fields of a request that come from `AccessOptions`. */
+type Access = Omit<InputOf<'POST', '/v1/repositories'>, 'name' | 'url' | 'password' | 'creates'> & {
+  readonly password: string | undefined;
+};
+
+const WARNING =
+  'Keep the password and the URL in a safe place outside this cluster. The password is shown only once.\n' +
+  'Without it, all backups in this repository are lost.\n';
+
+/** The command `backup repo add`. */
+export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = ''], options }, context) => {
+  const access = await readAccess(options, context);
+  const isGenerated = access.password === undefined;
+  const password = access.password ?? newSecret();
+  const add = async (creates: boolean) => {
+    const body = { ...access, name, url, password, creates };
+    return (await context.admin.post('/v1/repositories', body, CHANGE_MS)).repository;
+  };
+  let repository = await add(options.create && !isGenerated);
+  if (repository === null && isGenerated) {
+    // The password comes first: the repository may be created even if this command is interrupted.
+    if (options.format === undefined) await context.print(`Password: ${password}\n`);
+    context.printError(WARNING);
+    repository = await add(true);
+  }
+  if (repository === null) {
+    const text = `there is no repository at ${url}: check the URL, or create one with this password with --create`;
+    throw new Failure(exitCodes.failed, text);
+  }
+  const document = isGenerated ? { ...repository, password } : repository;
+  return { document, text: `${name}\n`, notes: notesOn(repository) };
+};
+
+function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
+  const allow = `docker openebs backup repo update ${name} --url ${forShell(url)}`;
+  if (kind === 'directory')
+    return [
+      `Each host that stores volumes needs the same directory at ${url}, for example from NFS.`,
+      `Allow it on each other host with CLUSTER_API=off: ${allow}`,
+    ];
+  return [
+    ...(hostKeys.length === 0
+      ? []
+      : [`The server must have one of these keys from now on: ${hostKeys.join(', ')}`]),
+    `Allow it on each other host with Compose projects and CLUSTER_API=off: ${allow}`,
+  ];
+}
+
+/** The command `backup repo update`. */
+export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''], options }, context) => {
+  const body = {
+    ...(await readAccess(options, context)),
+    name,
+    url: options.url,
+    makesDefault: options.default,
+  };
+  await context.admin.post('/v1/repositories/update', body, CHANGE_MS);
+  return { document: { name }, text: `${name}\n` };
+};
+
+/** The command `backup repo ls`. */
+export const listRepositories: Run<QuietOption> = async ({ options: { quiet } }, { admin }) => {
+  const { repositories } = await admin.get('/v1/repositories');
+  const limit = (bytes: number) => (bytes === 0 ? '-' : `${size(bytes)}/s`);
+  const rows = repositories.map(({ downloadLimit, isDefault, name, uploadLimit, url }) => [
+    name,
+    url,
+    isDefault ? 'yes' : 'no',
+    limit(uploadLimit),
+    limit(downloadLimit),
+  ]);
+  const heads = ['NAME', 'URL', 'DEFAULT', 'UPLOAD LIMIT', 'DOWNLOAD LIMIT'];
+  const text = quiet ? repositories.map(({ name }) => `${name}\n`).join('') : table(heads, rows);
+  return { document: repositories, items: repositories, text };
+};
+
+/** The command `backup repo rm`. */
+export const removeRepositories: Run<RemoveOptions> = ({ names, options }, { admin }) =>
+  forEachName(names, 'removed', async (name) => {
+    await admin.post('/v1/repositories/remove', { name, isForced: options.force });
+  });
+
+async function readAccess(options: AccessOptions, context: CommandContext): Promise<Access> {
+  if (options.passwordFile === '-' && options.secretFile === '-')
+    throw new Failure(
+      exitCodes.usage,
+      'standard input can give only one secret: put the other one into a file',
+    );
+  return {
+    password: await readLine('--password-file', options.passwordFile, context),
+    credentials: {
+      user: options.user,
+      secret: await readLine('--secret-file', options.secretFile, context),
+      sshKey: await readText('--ssh-key', options.sshKey),
+    },
+    hostKeys: await readText('--known-hosts', options.knownHosts),
+    authority: await readText('--ca-file', options.caFile),
+    region: options.region,
+    uploadLimit: options.limitUpload,
+    downloadLimit: options.limitDownload,
+  };
+}

@@ -1,0 +1,46 @@
+/** Asks before a restore writes files where a backup says. Whoever has the password of a repository can forge that path. */
+import type { FileRights } from '../../../../lib/files.js';
+import { type CommandContext, exitCodes, Failure } from '../../../../cli/command.js';
+import { table } from '../../../../cli/output/table.js';
+import type { FilesPlan, PlannedFile } from './compose-files.js';
+
+/** The options that answer the question. */
+export interface ConsentOptions {
+  readonly yes: boolean;
+  readonly filesIn: string | undefined;
+}
+
+/**
+ * Shows the files, and resolves if they may be written. It does nothing if there are none, or if the user has named their place.
+ * @throws Failure if the user declines, or cannot be asked
+ */
+export async function confirmFiles(
+  context: Pick<CommandContext, 'input' | 'printError'>,
+  plans: readonly FilesPlan[],
+  { filesIn, yes }: ConsentOptions,
+): Promise<void> {
+  const writing = plans.filter(({ files }) => files.length > 0);
+  if (writing.length === 0 || filesIn !== undefined) return;
+  const rows = writing.flatMap(({ files }) => files.map(rowOf));
+  context.printError(table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
+  if (yes) return;
+  // All of them, and last: a long list of files must not push one off the screen.
+  const directories = writing.map(({ directory }) => directory).join(', ');
+  const otherwise = 'choose the place yourself with "--files-in DIRECTORY"';
+  if (!context.input.isTerminal)
+    throw new Failure(
+      exitCodes.usage,
+      `nothing was restored, because the backup asks for files in ${directories}: check the list above and add --yes, or ${otherwise}`,
+    );
+  context.printError(`The backup asks for these files in ${directories}. Write them? [y/N] `);
+  if (/^y(es)?$/i.test((await context.input.readLine())?.trim() ?? '')) return;
+  throw new Failure(exitCodes.failed, `nothing was restored: ${otherwise}`);
+}
+
+function rowOf({ directoryRights, rights, state, target }: PlannedFile): string[] {
+  return [target, state === 'missing' ? 'create' : 'replace', textOf(rights), textOf(directoryRights)];
+}
+
+function textOf({ gid, mode, uid }: FileRights): string {
+  return `${String(uid)}:${String(gid)} ${mode.toString(8).padStart(4, '0')}`;
+}

@@ -1,0 +1,50 @@
+/** Shows for each project its standby, or why it has none. */
+import type { FailoversMessage } from '../admin-routes.js';
+import type { FailoverView } from '../view.js';
+
+type Row = readonly string[];
+
+const NOT_ASKED = 'none: needs the label openebs.failover=true';
+/** In place of the figures that only the host of a project has. */
+const NO_FIGURES = ['', '', ''];
+
+/**
+ * Adds the host and the standby to each row, and rows for the single containers and the projects of other hosts.
+ * @param rows the name and three figures of each project of this host
+ */
+export function withStandbys(rows: readonly Row[], { failovers, host }: FailoversMessage): Row[] {
+  const viewOf = ([name]: Row) =>
+    failovers.find((one) => one.kind === 'project' && one.host === host && one.name === name);
+  const shown = new Set(rows.map(viewOf));
+  return [
+    ...rows.flatMap((row) => {
+      const view = viewOf(row);
+      return view ? rowsOf(row, view) : [[...row, host, NOT_ASKED]];
+    }),
+    ...failovers
+      .filter((view) => !shown.has(view))
+      .flatMap((view) =>
+        rowsOf([view.kind === 'project' ? view.name : `${view.name} (container)`, ...NO_FIGURES], view),
+      ),
+  ];
+}
+
+/** Each further problem has a row of its own. */
+function rowsOf(start: Row, view: FailoverView): Row[] {
+  const more = view.problems.slice(1).map((problem) => ['', ...NO_FIGURES, '', problem]);
+  return [[...start, view.host, standbyOf(view)], ...more];
+}
+
+/** Names the standby, or says why there is none. */
+export function standbyOf({ state, standby, problems: [problem] }: FailoverView): string {
+  const cause = problem === undefined ? '' : `: ${problem}`;
+  const texts: Record<FailoverView['state'], string> = {
+    protected: standby ?? '',
+    preparing: 'in preparation',
+    unprotected: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
+    stopped: 'none: it is stopped',
+    starting: `none: it is failing over${cause}`,
+    failed: `none: it does not start after its failover${cause}`,
+  };
+  return texts[state];
+}

@@ -1,0 +1,41 @@
+/** Declares the commands that bring existing data into volumes. */
+import {
+  type Command,
+  flag,
+  optional,
+  repeated,
+  withOptions,
+} from '../../../cli/command-line/declaration.js';
+import { text } from '../../../cli/command-line/values.js';
+
+const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
+
+/** The command `volume import`. */
+export const volumeImport: Command = withOptions({
+  name: 'volume import',
+  summary: 'Turn a local volume, a directory or an RBD image into an openebs volume',
+  details:
+    'Chooses a size, copies the files with their owners, links, attributes and holes, and compares them. A local volume keeps\n' +
+    'its name, and its original stays as NAME-original until you remove it. Run it on the host that has the files.\n' +
+    'An RBD image is neither copied nor formatted: it gets a new name, and its files move into its directory "data".',
+  arguments: [{ type: text('NAME') }],
+  options: {
+    from: optional(text('DIRECTORY'), 'Copy this directory into a new volume'),
+    rbdImage: optional(text('IMAGE'), 'Take over this image of a Ceph pool'),
+    opt,
+    recreate: flag('Stop the containers that have the volume, and create them again'),
+  },
+  load: async () => (await import('./imports.js')).importVolume,
+});
+
+/** The command `project import`. */
+export const projectImport: Command = withOptions({
+  name: 'project import',
+  summary: 'Turn the local volumes of a Compose project into openebs volumes',
+  details:
+    'Imports each as "volume import" does, and prints the lines for the Compose file. The containers that have the volumes\n' +
+    'stop after a first copy, and are created again. Run it on the host of the project.',
+  arguments: [{ type: text('PROJECT') }],
+  options: { opt, recreate: flag('Also create containers again that are not part of the project') },
+  load: async () => (await import('./imports.js')).importProject,
+});

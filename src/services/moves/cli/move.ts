@@ -1,0 +1,25 @@
+/** The command `volume move`. */
+import type { Run } from '../../../cli/command.js';
+import { followMove } from '../../../cli/operations.js';
+
+/** The options of `volume move`. */
+export interface MoveOptions {
+  readonly pool: string | undefined;
+  readonly restart: boolean;
+}
+
+/** Begins a move, and prints its progress until it has ended. The move does not need this command to go on. */
+export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node], options }, context) => {
+  const { id } = await context.admin.post('/v1/moves', {
+    volume,
+    node,
+    pool: options.pool,
+    restart: options.restart,
+  });
+  if (id === null) return { document: {}, text: `${volume}\n`, notes: [`volume ${volume} is there already`] };
+  context.printError(
+    `The move goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
+  );
+  const move = await followMove(context, id);
+  return { document: move, text: `${volume}\n`, notes: [move.remark] };
+};

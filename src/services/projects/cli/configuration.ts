@@ -1,0 +1,152 @@
+/** Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute the hashes in its labels. */
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import type { ComposeSource } from '../../../lib/compose-source.js';
+import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
+import type { Configuration, Service } from '../manifest.js';
+import { readFiles } from './project-files.js';
+
+/** The names that Compose looks for without `--file`, in its order. */
+export const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
+/** Without `--file`, Compose also reads the first of these. */
+export const OVERRIDE_FILES = [
+  'compose.override.yml',
+  'compose.override.yaml',
+  'docker-compose.override.yml',
+  'docker-compose.override.yaml',
+];
+
+const COMPOSE_TIMEOUT_MS = 60_000;
+
+/** A project, and how to ask Compose about it. */
+export interface ComposeProject {
+  readonly name: string;
+  readonly source: ComposeSource;
+  /** The program with its first arguments, such as `docker compose`. */
+  readonly program: readonly string[];
+}
+
+/** A configuration, with what only the provider service needs. */
+export interface ReadConfiguration {
+  readonly configuration: Configuration;
+  /** The output of `compose config`. It contains secrets. Empty if Compose could not be asked. */
+  readonly model: JsonObject;
+}
+
+/**
+ * Reads the files of a project, and asks Compose for their meaning.
+ * @param moreFiles paths that are read in any case
+ */
+export async function readConfiguration(
+  project: ComposeProject,
+  moreFiles: readonly string[] = [],
+): Promise<ReadConfiguration> {
+  const { source } = project;
+  const named = await readFiles(source.files);
+  // Compose may have run on another machine, or in a container.
+  if (named.length === 0 || named.some(({ copy }) => copy === null)) {
+    const found = named.flatMap((file) => (file.copy === null ? [] : file.path));
+    const files = moreFiles.length === 0 ? [] : await readFiles([...found, ...moreFiles]);
+    return { configuration: { source, files, services: null, volumes: [] }, model: {} };
+  }
+  const [model, unresolved] = await Promise.all([
+    readModel(project, []),
+    readModel(project, ['--no-interpolate']),
+  ]);
+  const paths = [...source.files, ...filesReadByDefault(source), ...envFilesOf(unresolved), ...moreFiles];
+  const volumes = Object.values(asObject(model['volumes'])).map((volume) => asText(asObject(volume)['name']));
+  const configuration = {
+    source,
+    files: await readFiles(paths),
+    services: await servicesOf(project, model),
+    volumes,
+  };
+  return { configuration, model };
+}
+
+/** Also those that do not exist: a rollback deletes them if the update has added them. */
+function filesReadByDefault({ directory, files: [first = ''], envFiles }: ComposeSource): string[] {
+  const inDirectory = (name: string) => path.join(directory, name);
+  const isDefault = DEFAULT_FILES.map(inDirectory).includes(first);
+  const composeFiles = isDefault ? [...DEFAULT_FILES, ...OVERRIDE_FILES].map(inDirectory) : [];
+  return [...composeFiles, ...(envFiles.length > 0 ? envFiles : [inDirectory('.env')])];
+}
+
+/** Only the model with unresolved variables still names these files. */
+function envFilesOf(model: JsonObject): string[] {
+  const services = Object.values(asObject(model['services'])).map(asObject);
+  const files = services.flatMap((service) => asList(service['env_file']));
+  return files
+    .map((file) => asText(asObject(file)['path'] ?? file))
+    .filter((file) => path.isAbsolute(file) && !file.includes('$'));
+}
+
+/** Returns the project as Compose understands it, with the services of all profiles if these can be read. */
+async function readModel(project: ComposeProject, options: readonly string[]): Promise<JsonObject> {
+  const { files, envFiles } = project.source;
+  const paths = [...files.map((file) => `--file=${file}`), ...envFiles.map((file) => `--env-file=${file}`)];
+  const command = [...paths, 'config', '--format=json', ...options];
+  const text =
+    (await askCompose(project, ['--profile=*', ...command])) ?? (await askCompose(project, command));
+  return asObject(parseJson(text ?? ''));
+}
+
+async function servicesOf(project: ComposeProject, model: JsonObject): Promise<Service[] | null> {
+  if (!('services' in model)) return null;
+  // Compose 2 cannot read its own output for a provider. Dependencies are no part of a hash.
+  const services = Object.entries(asObject(model['services']))
+    .map(([name, service]): [string, JsonObject] => [name, { ...asObject(service), depends_on: undefined }])
+    .filter(([, service]) => !('provider' in service));
+  const input = JSON.stringify({ ...model, services: Object.fromEntries(services) });
+  // With the files themselves, Compose 2 would leave the variables of `env_file` out of the hashes, unlike in its labels.
+  const text = await askCompose(project, ['--profile=*', '--file=-', 'config', '--hash=*'], input);
+  if (text === null) return null;
+  const hashes = new Map(text.split('\n').map((line) => [line.split(' ')[0], line.split(' ')[1]]));
+  return services.map(([name, service]) => ({
+    name,
+    hash: hashes.get(name) ?? '',
+    hasComparableHash: !isCompletedByCompose(service),
+    image: asText(service['image']) || `${project.name}-${name}`,
+    copiedPaths: copiedPathsOf(model, service),
+    isDefault:
+      !('profiles' in service) && (service['scale'] ?? asObject(service['deploy'])['replicas']) !== 0,
+  }));
+}
+
+function copiedPathsOf(model: JsonObject, service: JsonObject): string[] {
+  const directories = { secrets: '/run/secrets', configs: '/' };
+  return Object.entries(directories).flatMap(([kind, directory]) =>
+    asList(service[kind])
+      .map(asObject)
+      .filter(({ source }) => !('file' in asObject(asObject(model[kind])[asText(source)])))
+      .map(({ source, target }) => path.resolve(directory, asText(target ?? source))),
+  );
+}
+
+/** True if Compose changes the service before it computes the hash for the label, for example by the ID of another container. */
+function isCompletedByCompose(service: JsonObject): boolean {
+  const modes = [service['network_mode'], service['ipc'], service['pid']].map(asText);
+  return (
+    modes.some((mode) => mode.startsWith('service:')) ||
+    ['volumes_from', 'use_api_socket', 'models'].some((key) => key in service)
+  );
+}
+
+/** Returns the output of Compose, or null if it is missing or fails. */
+function askCompose(project: ComposeProject, args: readonly string[], input = ''): Promise<string | null> {
+  const [program = '', ...first] = project.program;
+  const all = [
+    ...first,
+    `--project-name=${project.name}`,
+    `--project-directory=${project.source.directory}`,
+    ...args,
+  ];
+  return new Promise((resolve) => {
+    const options = { timeout: COMPOSE_TIMEOUT_MS, maxBuffer: 64 * 2 ** 20 };
+    const child = execFile(program, all, options, (failure, output) => {
+      resolve(failure ? null : output);
+    });
+    // The pipe breaks if the program is missing, which the callback reports too.
+    child.stdin?.on('error', () => undefined).end(input);
+  });
+}

@@ -1,0 +1,42 @@
+/** The command that moves a Compose project to another host. */
+import type { InputOf } from '../../../admin/contract.js';
+import { Failure, type Run } from '../../../cli/command.js';
+import { askNodes, findNode, namesOfNodes } from '../../../cli/nodes.js';
+import { followMove } from '../../../cli/operations.js';
+import { CHANGE_TIMEOUT_MS, composeProjectOf } from './snapshots.js';
+import { readConfiguration } from './configuration.js';
+
+/** The options of `project move`. */
+export interface ProjectMoveOptions {
+  readonly force: boolean;
+}
+
+/** Runs `project move`. The move does not need this command to go on. */
+export const moveProject: Run<ProjectMoveOptions> = async (
+  { names: [project = '', name = ''], options },
+  context,
+) => {
+  const { admin } = context;
+  const { nodes } = await askNodes(context);
+  const node = findNode(nodes, name);
+  if (node instanceof Failure) throw node;
+  const host = namesOfNodes(nodes)(node.id);
+  const view = await admin.get('/v1/projects/:name', { name: project });
+  const read = view.containers.length > 0 ? await readConfiguration(composeProjectOf(view)) : undefined;
+  const request: InputOf<'POST', '/v1/projects/moves'> = {
+    project,
+    node: node.id,
+    force: options.force,
+    configuration: read?.configuration,
+  };
+  const { operation, notes } = await admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
+  const output = { document: { project, host, operation, notes }, text: `${project}\n` };
+  if (operation === null) return { ...output, notes };
+  const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;
+  context.printError([...notes, start].map((line) => `${line}\n`).join(''));
+  await followMove(context, operation);
+  return {
+    ...output,
+    notes: [`from now on, run Compose for ${project} on host ${host}, or with "docker --context openebs"`],
+  };
+};

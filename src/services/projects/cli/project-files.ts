@@ -1,0 +1,147 @@
+/** Reads and restores the files of a Compose project. The command does that, because the plugin does not see the directories of users. */
+import { constants, type Stats } from 'node:fs';
+import {
+  type FileHandle,
+  lstat,
+  mkdir,
+  open,
+  readlink,
+  realpath,
+  rmdir,
+  stat,
+  unlink,
+} from 'node:fs/promises';
+import path from 'node:path';
+import { type FileRights, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import type { SavedFile } from '../manifest.js';
+import { exitCodes, Failure } from '../../../cli/command.js';
+
+/** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
+const MAX_BYTES = 2 * 2 ** 20;
+
+/**
+ * Reads files, each once. A file that does not exist has no copy.
+ * @throws Failure if one cannot be read, or if they are too large
+ */
+export async function readFiles(paths: readonly string[]): Promise<SavedFile[]> {
+  const files: SavedFile[] = [];
+  let leftBytes = MAX_BYTES;
+  for (const file of new Set(paths)) {
+    const saved = await readFile(file, leftBytes).catch(explain(`cannot keep ${file}`));
+    leftBytes -= Buffer.byteLength(saved.copy?.base64 ?? '', 'base64');
+    files.push(saved);
+  }
+  return files;
+}
+
+async function readFile(file: string, maxBytes: number): Promise<SavedFile> {
+  const copy = await unlessMissing(realpath(file).then((found) => readCopy(found, maxBytes)));
+  return { path: file, realPath: await placeOf(file, copy), copy };
+}
+
+/** Returns where a rollback writes the copy. Without one, it deletes the name itself, and not the file that a new link leads to. */
+async function placeOf(file: string, copy: SavedFile['copy']): Promise<string> {
+  if (copy !== null) return wouldBeRealPath(file);
+  return path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
+}
+
+async function readCopy(realPath: string, maxBytes: number): Promise<SavedFile['copy']> {
+  // A pipe would block the open for ever.
+  const handle = await open(realPath, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  try {
+    const found = await handle.stat();
+    // Such as `.env` as the directory of a Python environment, or `--env-file /dev/null`.
+    if (!found.isFile()) return null;
+    if (found.size > maxBytes)
+      throw new Failure(exitCodes.failed, 'the files of the project have more than 2 MiB');
+    const directory = rightsOf(await stat(path.dirname(realPath)));
+    return { ...rightsOf(found), base64: await handle.readFile('base64'), directory };
+  } finally {
+    await handle.close();
+  }
+}
+
+function rightsOf({ mode, uid, gid }: Stats): FileRights {
+  return { mode: mode & 0o777, uid, gid };
+}
+
+/** What `restoreFiles` has done. */
+export interface Restored {
+  readonly changed: readonly string[];
+  /** One line for each file that it could not restore. */
+  readonly problems: readonly string[];
+}
+
+/** Gives each file its former content, owner and mode, and deletes those that did not exist. It continues after a failure. */
+export async function restoreFiles(files: readonly SavedFile[]): Promise<Restored> {
+  const changed: string[] = [];
+  const problems: string[] = [];
+  for (const file of files) {
+    try {
+      if (await restore(file)) changed.push(file.path);
+    } catch (reason) {
+      problems.push(`cannot restore ${file.path}: ${(reason as Error).message}`);
+    }
+  }
+  return { changed, problems };
+}
+
+/** Returns false if the file is right already. Root writes here, so a link that has changed must not lead it to another file. */
+async function restore({ path: file, realPath, copy }: SavedFile): Promise<boolean> {
+  const now = await readFile(file, MAX_BYTES);
+  if (now.copy?.base64 === copy?.base64) return false;
+  if ((await placeOf(file, copy)) !== realPath) throw changedLinkError(realPath);
+  await using directory = await openDirectory(path.dirname(realPath), copy?.directory);
+  const target = pathIn(directory, path.basename(realPath));
+  if (copy === null) {
+    await unlink(target);
+    return true;
+  }
+  // Docker creates an empty directory where a container mounts a file that is missing.
+  if ((await unlessMissing(lstat(target)))?.isDirectory()) await rmdir(target);
+  await writeFileAtomic(target, Buffer.from(copy.base64, 'base64'), copy);
+  return true;
+}
+
+/** Opens a directory whose path has no links. Creates it if it is missing, with these rights or with those of its parent. */
+export async function openDirectory(realPath: string, rights?: FileRights): Promise<FileHandle> {
+  const flags = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
+  const found = await unlessMissing(open(realPath, flags));
+  if (found !== null) {
+    if ((await readlink(pathIn(found))) === realPath) return found;
+    await found.close();
+    throw changedLinkError(realPath);
+  }
+  await using parent = await openDirectory(path.dirname(realPath));
+  const { mode, uid, gid } = rights ?? { ...rightsOf(await parent.stat()), mode: 0o755 };
+  const name = pathIn(parent, path.basename(realPath));
+  await mkdir(name, mode);
+  await using created = await open(name, flags);
+  await created.chown(uid, gid);
+  await created.chmod(mode);
+  return await open(name, flags);
+}
+
+/** Returns a path that stays in an open directory, even if somebody replaces that directory with a link. */
+export function pathIn(directory: FileHandle, name = ''): string {
+  return path.join(`/proc/self/fd/${String(directory.fd)}`, name);
+}
+
+function changedLinkError(realPath: string): Failure {
+  return new Failure(
+    exitCodes.failed,
+    `a symbolic link has changed, and the path was ${realPath}: restore the link`,
+  );
+}
+
+/** Like `realpath`, also for a path whose last parts do not exist. */
+export async function wouldBeRealPath(file: string): Promise<string> {
+  const found = await unlessMissing(realpath(file));
+  return found ?? path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
+}
+
+function explain(what: string): (reason: unknown) => never {
+  return (reason) => {
+    throw new Failure(exitCodes.failed, `${what}: ${(reason as Error).message}`, { cause: reason });
+  };
+}

@@ -1,0 +1,292 @@
+/** The commands that take, list, restore and remove the snapshots of Compose projects. */
+import { existsSync } from 'node:fs';
+import type { InputOf } from '../../../admin/contract.js';
+import { PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { asList, asObject, asText } from '../../../lib/json.js';
+import { adviseOnData } from '../../../lib/snapshot-names.js';
+import { few } from '../../../lib/text.js';
+import type {
+  BegunRollback,
+  ListedProject,
+  ListedSnapshot,
+  ProjectSnapshotView,
+  ProjectView,
+} from '../project-requests.js';
+import {
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Output,
+  type QuietOption,
+  type Run,
+} from '../../../cli/command.js';
+import { forEachName, notFound } from '../../../cli/inspect.js';
+import { followOperation } from '../../../cli/operations.js';
+import { span, table } from '../../../cli/output/table.js';
+import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
+import { type ComposeProject, readConfiguration } from './configuration.js';
+import { type Restored, restoreFiles } from './project-files.js';
+import { withStandbys } from '../../failover/cli/standbys.js';
+
+/** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
+export const CHANGE_TIMEOUT_MS = 5 * 60_000;
+/** A copy of a large volume takes hours. */
+export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
+
+/**
+ * Asks the plugin about a project.
+ * @throws Failure if docker uses the engines of all hosts, and the project is on another one
+ */
+export async function describeProject(
+  { admin, engine }: CommandContext,
+  project: string,
+): Promise<ProjectView> {
+  const view = await admin.get('/v1/projects/:name', { name: project });
+  if (view.containers.length > 0) return view;
+  const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
+  const listed = await engine.ask(`/containers/json?all=1&filters=${filters}`).catch(() => []);
+  const [host = ''] = asList(listed).map((one) => asText(asObject(asObject(one)['Labels'])['openebs.host']));
+  if (host === '') return view;
+  throw new Failure(exitCodes.failed, `project ${project} runs on host ${host}: run the command there`);
+}
+
+/** Returns how to ask Compose about a project. */
+export function composeProjectOf({ name, source }: ProjectView): ComposeProject {
+  return { name, source, program: ['docker', 'compose'] };
+}
+
+/** Runs `project snapshot`. The snapshot does not need this command to go on. */
+export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
+  const { admin } = context;
+  const { configuration } = await readConfiguration(
+    composeProjectOf(await describeProject(context, project)),
+  );
+  const cost = await admin.get('/v1/projects/:name/cost', { name: project });
+  const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
+  const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, configuration, maxHoldMs };
+  const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
+  await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  return { document: snapshot, text: `${snapshot.name}\n`, notes: snapshot.notes };
+};
+
+/** Runs `project rollback`. The plugin finishes the data and the containers without this command, but not the files. */
+export const rollBackProject: Run = async ({ names: [project = '', name] }, context) => {
+  const view = await describeProject(context, project);
+  const snapshot = chooseSnapshot(view, name);
+  const [obstacle] = missingPaths(snapshot);
+  if (obstacle !== undefined)
+    throw new Failure(
+      exitCodes.failed,
+      `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
+    );
+  const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
+  const request: InputOf<'POST', '/v1/projects/rollbacks'> = {
+    project,
+    snapshot: snapshot.name,
+    configuration,
+  };
+  const begun = await context.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
+  const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
+  for (const done of begun.preparations) context.printError(`${done}\n`);
+  if (!begun.lacksOnlyFiles)
+    context.printError(
+      `rolling ${project} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
+    );
+  const { changed, problems, remark } = await finishRollback(context, project, begun);
+  const done = {
+    volumes: begun.lacksOnlyFiles ? [] : volumes,
+    unchangedVolumes,
+    skippedVolumes,
+    setAside,
+    changedFiles: changed,
+  };
+  return {
+    document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, ...done },
+    text: `${snapshot.name}\n`,
+    notes: [
+      ...notesOnVolumes(begun),
+      ...changed.map((file) => `rolled back ${file}`),
+      ...snapshot.notes,
+      ...notesOnContainers(begun, snapshot, changed),
+      ...(remark ? [remark] : []),
+      ...waysBack(project, begun),
+      ...problems,
+    ],
+    exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
+  };
+};
+
+/** Restores the files when the operation waits for them, and follows it to its end. */
+async function finishRollback(
+  context: CommandContext,
+  project: string,
+  begun: BegunRollback,
+): Promise<Restored & { readonly remark?: string }> {
+  const { operation, handover, lastStep, lacksOnlyFiles } = begun;
+  const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
+  // A slow or repeated command can miss the handover.
+  if (!lacksOnlyFiles) await follow(handover, lastStep);
+  const restored = await restoreFiles(begun.files);
+  const isComplete = restored.problems.length === 0;
+  if (isComplete) await context.admin.post('/v1/projects/restored-files', { project, operation });
+  if (lacksOnlyFiles) return restored;
+  // Without its files the last step fails, and the command still has to say what was done.
+  const { remark } = await (isComplete ? follow() : follow(lastStep));
+  return { ...restored, remark };
+}
+
+function notesOnVolumes(begun: BegunRollback): string[] {
+  const { keptAs, lacksOnlyFiles, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
+  const earlier =
+    'the interrupted rollback had finished the data and the containers, so they stay as they are now. To roll them back again, repeat the command';
+  return [
+    ...setAside.map(
+      ({ name, newName }) =>
+        `the newer volume ${name} was another one than that of the snapshot: it is now ${newName}, and stays until you remove it`,
+    ),
+    ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${volume}`)),
+    ...setAside
+      .filter(({ name }) => volumes.includes(name))
+      .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),
+    ...unchangedVolumes.map(
+      (volume) =>
+        `volume ${volume} has the data that it had last: it has no such snapshot, because an earlier rollback had no room for a copy`,
+    ),
+    ...skippedVolumes.map(
+      (volume) => `not rolled back: volume ${volume}, which was removed and is no longer in the trash`,
+    ),
+  ];
+}
+
+function notesOnContainers(
+  { lacksOnlyFiles, missingServices }: BegunRollback,
+  { boundPaths }: ProjectSnapshotView,
+  changed: readonly string[],
+): string[] {
+  const notes: string[] = [];
+  if (missingServices.length > 0)
+    notes.push(
+      `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`,
+    );
+  const mounted = changed.filter((file) => boundPaths.includes(file));
+  if (lacksOnlyFiles && mounted.length > 0)
+    notes.push(`containers still have the newer ${few(mounted)}: run "docker compose restart"`);
+  return notes;
+}
+
+function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): string[] {
+  const newer = `the newer state is kept; to return to it: docker openebs project rollback ${project} ${firstKeptAs ?? keptAs}`;
+  if (firstKeptAs === undefined) return [newer];
+  return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
+}
+
+/** Docker would refuse such a container, or mount an empty directory, after the newer containers are gone. The plugin cannot see that. */
+function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
+  const missing = boundPaths.filter((path) => !files.includes(path) && !existsSync(path));
+  return missing.length === 0
+    ? []
+    : [`its containers mount ${few(missing)}, which no longer exists: put it back`];
+}
+
+function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
+  const obstacles = [...snapshot.obstacles, ...missingPaths(snapshot)];
+  return obstacles.length === 0 ? snapshot : { ...snapshot, usable: 'no', obstacles };
+}
+
+/** Without a name, it skips what rollbacks have kept: a command that is repeated must mean the same snapshot. */
+function chooseSnapshot(
+  { name: project, snapshots, damaged }: ProjectView,
+  name?: string,
+): ProjectSnapshotView {
+  const found = snapshots.findLast((one) =>
+    name === undefined ? one.kind !== 'rollback' : one.name === name,
+  );
+  // The damaged one may be the newest.
+  const mayBeDamaged = name === undefined ? damaged.length > 0 : damaged.includes(name);
+  if (mayBeDamaged)
+    throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
+  if (found) return found;
+  if (name !== undefined && snapshots.length > 0)
+    throw notFound(
+      'snapshot',
+      name,
+      snapshots.map((one) => one.name),
+    );
+  const text = `project ${project} has no snapshot on this host to go back to: "docker openebs project ls" lists all`;
+  throw new Failure(exitCodes.failed, text);
+}
+
+function damagedNote(project: string, damaged: readonly string[]): string {
+  return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs project rm ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
+}
+
+/** Runs `project ls`. */
+export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
+  const listed = await context.admin.get('/v1/projects');
+  const projects = listed.projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
+  const names = projects.map(({ name }) => name);
+  if (project !== undefined) {
+    const view = projects.find(({ name }) => name === project);
+    if (!view) throw notFound('project', project, names);
+    return listSnapshots(view, options);
+  }
+  if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
+  const standbys = await context.admin.get('/v1/failovers');
+  const rows = projects.map((one) => {
+    const newest = one.snapshots.at(-1);
+    return [one.name, String(one.containers.length), countSnapshots(one), newest ? ageOf(newest) : ''];
+  });
+  const text = table(
+    ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST', 'HOST', 'STANDBY'],
+    withStandbys(rows, standbys),
+  );
+  return { document: { projects, failovers: standbys.failovers }, items: projects, text };
+};
+
+function listSnapshots({ name, snapshots, damaged }: ListedProject, { quiet }: QuietOption): Output {
+  const rows = snapshots.map((one) => [
+    one.name,
+    ageOf(one),
+    one.kind,
+    one.usable,
+    few(one.volumes),
+    few(one.images),
+  ]);
+  return {
+    document: { snapshots },
+    items: snapshots,
+    text: quiet
+      ? lines(snapshots.map((one) => one.name))
+      : table(['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'], rows),
+    notes: [
+      ...snapshots.flatMap(notesOnUsability),
+      ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
+    ],
+  };
+}
+
+function notesOnUsability(snapshot: ListedSnapshot): string[] {
+  const { name, obstacles, usable, warnings } = snapshot;
+  const onData = usable === 'no' ? adviseOnData(snapshot.intactParts) : '';
+  return [...obstacles, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
+}
+
+function countSnapshots({ snapshots, damaged }: ListedProject): string {
+  const unusable = snapshots.filter(({ usable }) => usable === 'no').length + damaged.length;
+  const all = String(snapshots.length + damaged.length);
+  return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
+}
+
+/** Runs `project rm`. */
+export const removeProjectSnapshots: Run = ({ names: [project = '', ...names] }, { admin }) =>
+  forEachName(names, 'removed', (snapshot) =>
+    admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),
+  );
+
+function ageOf({ createdAt }: ProjectSnapshotView): string {
+  return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
+}
+
+function lines(texts: readonly string[]): string {
+  return texts.map((text) => `${text}\n`).join('');
+}

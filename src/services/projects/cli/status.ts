@@ -1,0 +1,27 @@
+/** Finds the Compose projects whose snapshot, rollback or move is in progress or has failed, and the snapshots that cannot be used. */
+import { type Documents, type Finding, note, wrong } from '../../../cli/status/finding.js';
+
+const KINDS = ['project snapshot', 'project rollback', 'project move'];
+
+/** Reports the problems of this host's projects, and the last operation of each project, unless it has succeeded or was canceled. */
+export function* projectFindings({ health, operations, projects }: Documents): Generator<Finding> {
+  const problems = projects?.problems ?? [];
+  for (const { kind, project, what, todo } of problems)
+    yield (kind === 'rollback' ? wrong : note)(`project ${project}`, what, todo);
+  const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);
+  const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
+  const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
+  for (const { kind, subject, node, host, state, error, remark, endedAt } of newest.values()) {
+    const [object, what] = [`project ${subject}`, `a ${kind} on host ${host}`];
+    const details = [error, remark].filter((part) => part !== '');
+    if (state === 'running')
+      yield note(
+        object,
+        [`${what} is in progress`, ...details].join(': '),
+        'to see how far it is: docker openebs operation ls',
+      );
+    const isReported = node === health.node && interrupted.includes(subject);
+    if (state === 'failed' && !isReported)
+      yield note(object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': '));
+  }
+}

@@ -1,0 +1,137 @@
+/** The commands that take, list, inspect and remove snapshots, and roll back to them. */
+import { parseSnapshotName, parseSnapshotReference } from '../../../lib/snapshot-names.js';
+import type { SnapshotMessage } from '../admin-routes.js';
+import type { AdminClient } from '../../../cli/clients.js';
+import { exitCodes, Failure, type QuietOption, type Run } from '../../../cli/command.js';
+import { forEachName, type InspectOptions, notFound, showFound } from '../../../cli/inspect.js';
+import { followOperation } from '../../../cli/operations.js';
+import { facts, size, span, table } from '../../../cli/output/table.js';
+import { confirmSnapshotCost, type YesOption } from './cost.js';
+
+/** A copy of a large volume takes hours. */
+const COPY_TIMEOUT_MS = 24 * 3_600_000;
+/** The pool needs time for each piece of a snapshot that it deletes. */
+const REMOVE_TIMEOUT_MS = 120_000;
+
+/** Runs `snapshot create`. The snapshot does not need this command to go on. */
+export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name], options }, context) => {
+  const { admin } = context;
+  if (name !== undefined) asUsage(() => parseSnapshotName(name));
+  const cost = await admin.get('/v1/snapshots/cost', { volume });
+  const maxHoldMs = await confirmSnapshotCost(context, `volume ${volume}`, cost, options);
+  const { id } = await admin.post('/v1/snapshots', { volume, name, maxHoldMs });
+  await followOperation(context, id, COPY_TIMEOUT_MS);
+  const snapshot = (await snapshotsOf(admin, volume)).find(({ operation }) => operation === id);
+  if (snapshot) return { document: snapshot, text: `${referenceOf(snapshot)}\n` };
+  throw new Failure(exitCodes.failed, `somebody has already removed the new snapshot of volume ${volume}`);
+};
+
+interface RollbackOptions {
+  readonly restart: boolean;
+}
+
+/** Runs `snapshot rollback`. The rollback does not need this command to go on. */
+export const rollBack: Run<RollbackOptions> = async (
+  { names: [snapshot = ''], options: { restart } },
+  context,
+) => {
+  const { volume } = asUsage(() => parseSnapshotReference(snapshot));
+  const { id } = await context.admin.post('/v1/snapshots/rollback', { snapshot, restart });
+  context.printError(
+    `The rollback goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
+  );
+  const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
+  return { document: rollback, text: `${volume}\n`, notes: [rollback.remark] };
+};
+
+/** Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of others. */
+export const listSnapshots: Run<QuietOption> = async ({ names, options }, { admin }) => {
+  const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
+  const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
+  const failures = lists.filter((list) => list instanceof Failure);
+  if (names.length > 0 && failures[0]) throw failures[0];
+  const snapshots = lists.flatMap((list) => (list instanceof Failure ? [] : list));
+  return {
+    document: { snapshots },
+    items: snapshots,
+    text: options.quiet
+      ? snapshots.map((snapshot) => `${referenceOf(snapshot)}\n`).join('')
+      : table(['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'], snapshots.map(rowOf)),
+    notes: failures.map(({ message }) => message),
+    exitCode: failures[0]?.exitCode ?? exitCodes.ok,
+  };
+};
+
+/** Runs `snapshot inspect`. */
+export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => {
+  const references = call.names.map((text) => asUsage(() => parseSnapshotReference(text)));
+  const results = references.map(async ({ volume, name }) => {
+    const all = await snapshotsOf(admin, volume);
+    return (
+      all.find((one) => one.name === name) ?? notFound('snapshot', `${volume}@${name}`, all.map(referenceOf))
+    );
+  });
+  return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
+};
+
+/** Runs `snapshot rm`. */
+export const removeSnapshots: Run<{ readonly force: boolean }> = (
+  { names, options: { force } },
+  { admin },
+) => {
+  for (const text of names) asUsage(() => parseSnapshotReference(text));
+  return forEachName(names, 'removed', (snapshot) =>
+    admin.post('/v1/snapshots/remove', { snapshot, force }, REMOVE_TIMEOUT_MS),
+  );
+};
+
+async function snapshotsOf(admin: AdminClient, volume: string): Promise<readonly SnapshotMessage[]> {
+  return (await admin.get('/v1/snapshots', { volume })).snapshots;
+}
+
+async function volumesWithSnapshots(admin: AdminClient): Promise<string[]> {
+  const { volumes } = await admin.get('/v1/volumes');
+  return volumes.filter(({ status }) => status.snapshots !== undefined).map(({ name }) => name);
+}
+
+/** Checks an argument with a rule of the plugin, before anything has changed. */
+function asUsage<Value>(parse: () => Value): Value {
+  try {
+    return parse();
+  } catch (cause) {
+    throw new Failure(exitCodes.usage, cause instanceof Error ? cause.message : String(cause), { cause });
+  }
+}
+
+function asFailure(reason: unknown): Failure {
+  if (reason instanceof Failure && reason.exitCode !== exitCodes.unreachable) return reason;
+  throw reason;
+}
+
+function referenceOf({ volume, name }: SnapshotMessage): string {
+  return `${volume}@${name}`;
+}
+
+function ageOf({ createdAt }: SnapshotMessage): string {
+  return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
+}
+
+function onDisk({ isCopy, allocatedBytes }: SnapshotMessage): string {
+  return isCopy ? size(allocatedBytes) : 'shared';
+}
+
+function rowOf(snapshot: SnapshotMessage): readonly string[] {
+  return [referenceOf(snapshot), ageOf(snapshot), snapshot.kind, size(snapshot.sizeBytes), onDisk(snapshot)];
+}
+
+function detailsOf(snapshot: SnapshotMessage): string {
+  return facts([
+    ['Snapshot', referenceOf(snapshot)],
+    ['Created', `${snapshot.createdAt} (${ageOf(snapshot)})`],
+    ['Kind', snapshot.kind],
+    ['Project', snapshot.project],
+    ['Schedule', snapshot.periods?.join(', ')],
+    ['Size', size(snapshot.sizeBytes)],
+    ['On disk', onDisk(snapshot)],
+  ]);
+}

@@ -1,0 +1,120 @@
+import { execFileSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { readComposeCall } from '../../../../../src/services/projects/cli/compose-call.js';
+import { readFiles, restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
+
+let directory: string;
+const at = (name: string) => join(directory, name);
+const write = (name: string, text = '') => {
+  fs.writeFileSync(at(name), text);
+};
+
+beforeEach(() => {
+  directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'project-')));
+});
+afterEach(() => {
+  fs.rmSync(directory, { recursive: true });
+});
+
+it('restores content, mode and deleted directories, and deletes what did not exist', async () => {
+  fs.mkdirSync(at('conf'));
+  for (const name of ['same', 'edited', 'conf/deleted']) write(name, `old ${name}`);
+  fs.chmodSync(at('edited'), 0o640);
+  const saved = await readFiles(['same', 'edited', 'conf/deleted', 'added', 'never'].map(at));
+  fs.rmSync(at('conf'), { recursive: true });
+  for (const name of ['edited', 'added']) write(name, 'new');
+  fs.chmodSync(at('edited'), 0o666);
+  expect(await restoreFiles(saved)).toEqual({
+    changed: ['edited', 'conf/deleted', 'added'].map(at),
+    problems: [],
+  });
+  expect(await readFiles(saved.map(({ path }) => path))).toEqual(saved);
+});
+
+it('writes through a link that is still the same, and never through another one', async () => {
+  for (const name of ['real', 'plain', 'victim']) write(name, name);
+  fs.symlinkSync('real', at('link'));
+  const saved = await readFiles([at('plain'), at('link')]);
+  write('real', 'new');
+  fs.rmSync(at('plain'));
+  fs.symlinkSync('victim', at('plain'));
+  const { changed, problems } = await restoreFiles(saved);
+  expect(changed).toEqual([at('link')]);
+  expect(problems).toEqual([expect.stringContaining('a symbolic link has changed')]);
+  expect(['real', 'victim'].map((name) => fs.readFileSync(at(name), 'utf8'))).toEqual(['real', 'victim']);
+  expect(fs.readlinkSync(at('link'))).toBe('real');
+});
+
+it('deletes a link that the update has added, but nothing behind a link', async () => {
+  for (const name of ['conf', 'etc']) fs.mkdirSync(at(name));
+  write('etc/passwd');
+  const saved = await readFiles([at('conf/passwd'), at('.env')]);
+  fs.rmdirSync(at('conf'));
+  fs.symlinkSync('etc', at('conf'));
+  fs.symlinkSync('etc/passwd', at('.env'));
+  expect(await restoreFiles(saved)).toEqual({
+    changed: [at('.env')],
+    problems: [expect.stringContaining('a symbolic link has changed')],
+  });
+  expect(fs.readdirSync(at('etc'))).toEqual(['passwd']);
+});
+
+it('gives a deleted directory its owner and mode, because they may be all that protects a password', async () => {
+  fs.mkdirSync(at('deep/private'), { recursive: true });
+  write('deep/private/db.env');
+  const uid = process.getuid?.() === 0 ? 1234 : fs.statSync(directory).uid;
+  fs.chownSync(at('deep/private'), uid, -1);
+  fs.chmodSync(at('deep/private'), 0o700);
+  const saved = await readFiles([at('deep/private/db.env')]);
+  fs.rmSync(at('deep'), { recursive: true });
+  await restoreFiles(saved);
+  expect(fs.statSync(at('deep/private'))).toMatchObject({ uid, mode: fs.constants.S_IFDIR | 0o700 });
+});
+
+it('replaces the empty directory that Docker creates for a mounted file that is missing', async () => {
+  write('.env', 'old');
+  const saved = await readFiles([at('.env')]);
+  fs.rmSync(at('.env'));
+  fs.mkdirSync(at('.env'));
+  expect(await restoreFiles(saved)).toEqual({ changed: [at('.env')], problems: [] });
+});
+
+it('leaves pipes and directories alone, and refuses huge files', async () => {
+  execFileSync('mkfifo', [at('pipe')]);
+  fs.mkdirSync(at('.env'));
+  expect(await restoreFiles(await readFiles([at('pipe'), at('.env')]))).toEqual({
+    changed: [],
+    problems: [],
+  });
+  write('huge', 'x'.repeat(3 * 2 ** 20));
+  await expect(readFiles([at('huge')])).rejects.toThrow('more than 2 MiB');
+});
+
+const callOf = (line: string, env = {}, cwd = directory) =>
+  readComposeCall({ program: 'docker-compose', args: line.split(' '), directory: cwd }, env);
+
+it('finds the files that Compose reads by default, also from a subdirectory', () => {
+  fs.mkdirSync(at('below'));
+  for (const name of ['docker-compose.yml', 'docker-compose.override.yml']) write(name);
+  expect(callOf('compose up -d web', {}, at('below'))).toMatchObject({
+    source: { directory, files: [at('docker-compose.yml'), at('docker-compose.override.yml')], envFiles: [] },
+    command: 'up',
+    rest: ['-d', 'web'],
+    isDryRun: false,
+  });
+});
+
+it('takes the files from the command line of Compose, or else from its variables', () => {
+  const env = { COMPOSE_FILE: 'a/x.yml:y.yml' };
+  expect(
+    callOf('--context up compose -p up -f one.yml --file=two.yml --env-file e run -f x', env),
+  ).toMatchObject({
+    source: { directory, files: [at('one.yml'), at('two.yml')], envFiles: [at('e')] },
+    command: 'run',
+  });
+  expect(callOf('up', env).source).toMatchObject({ directory: at('a'), files: [at('a/x.yml'), at('y.yml')] });
+  expect(callOf('up --dry-run').isDryRun).toBe(true);
+});

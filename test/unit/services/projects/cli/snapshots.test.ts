@@ -1,0 +1,105 @@
+/** What `project rollback` and `project ls` print. */
+import { expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/cli/clients.js';
+import type { CommandContext } from '../../../../../src/cli/command.js';
+import { listProjects, rollBackProject } from '../../../../../src/services/projects/cli/snapshots.js';
+import type { BegunRollback, ListedSnapshot } from '../../../../../src/services/projects/project-requests.js';
+import { stub } from '../../../../support/stub.js';
+
+const good: ListedSnapshot = {
+  name: 'good',
+  kind: 'manual',
+  createdAt: '2026-01-01T00:00:00Z',
+  notes: [],
+  volumes: ['data', 'files'],
+  images: ['db:1'],
+  boundPaths: [],
+  files: [],
+  usable: 'yes',
+  obstacles: [],
+  warnings: [],
+  intactParts: ['data@good'],
+};
+const rollback: BegunRollback = {
+  operation: 'op',
+  lacksOnlyFiles: false,
+  preparations: [],
+  volumes: ['data'],
+  unchangedVolumes: ['logs'],
+  skippedVolumes: ['files'],
+  setAside: [{ name: 'data', newName: 'data-kept' }],
+  keptAs: 'kept',
+  handover: 'restoring',
+  lastStep: 'checking',
+  files: [],
+  missingServices: [],
+};
+
+/** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
+function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRollback> = {}): CommandContext {
+  const project = {
+    name: 'shop',
+    source: { files: [] },
+    containers: ['db'],
+    snapshots: [{ ...good, ...snapshot }],
+    damaged: [],
+  };
+  const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
+  const answers: Record<string, unknown> = {
+    '/v1/projects': { projects: [project] },
+    '/v1/projects/:name': project,
+    '/v1/projects/rollbacks': { ...rollback, ...begun },
+    '/v1/operations': { operations: [operation] },
+    '/v1/failovers': { host: 'a', failovers: [] },
+  };
+  const admin = adminClientOf(({ path }) => {
+    if (path === '/v1/projects/restored-files') operation.state = 'succeeded';
+    return Promise.resolve(answers[path]);
+  });
+  return stub<CommandContext>({
+    admin,
+    printError: () => undefined,
+  });
+}
+
+const rollBack = (context: CommandContext) => rollBackProject({ names: ['shop'], options: {} }, context);
+const list = (context: CommandContext, ...names: string[]) =>
+  listProjects({ names, options: { quiet: false } }, context);
+
+it('says which volumes a rollback has set aside, rolled back and skipped', async () => {
+  const { notes, exitCode } = await rollBack(contextWith({}));
+  expect([exitCode, notes]).toEqual([
+    0,
+    [
+      expect.stringContaining('it is now data-kept'),
+      'rolled back volume data',
+      expect.stringContaining('kept as snapshot data@kept'),
+      expect.stringContaining('volume logs has the data that it had last'),
+      expect.stringContaining('not rolled back: volume files'),
+      expect.stringContaining('docker openebs project rollback shop kept'),
+    ],
+  ]);
+});
+
+it('does not claim to have rolled back volumes if it has restored only the files', async () => {
+  const { notes, document } = await rollBack(contextWith({}, { lacksOnlyFiles: true }));
+  expect(notes?.join()).not.toContain('rolled back volume');
+  expect(document).toMatchObject({ volumes: [] });
+});
+
+it('marks a snapshot that cannot be used in both lists, and names the way to its data', async () => {
+  const context = contextWith({ usable: 'no', obstacles: ['its image was removed'] });
+  expect((await list(context)).text).toContain('1 (1 unusable)');
+  const { text, notes } = await list(context, 'shop');
+  expect(text).toMatch(/^good .* manual +no /m);
+  expect(notes).toEqual([
+    'good: its image was removed',
+    expect.stringContaining('snapshot rollback --restart data@good'),
+  ]);
+});
+
+it('calls a snapshot unusable whose containers mount a path that is gone', async () => {
+  const context = contextWith({ boundPaths: ['/no/such/path'] });
+  expect((await list(context, 'shop')).document).toMatchObject({ snapshots: [{ usable: 'no' }] });
+  await expect(rollBack(context)).rejects.toThrow('/no/such/path, which no longer exists');
+});
