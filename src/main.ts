@@ -124,7 +124,7 @@ if (accepted === null)
   });
 
 const { StartingService } = await import('./volumes/requests/starting-service.js');
-const { createRouter } = await import('./volumes/driver/router.js');
+const { createDriverRouter } = await import('./volumes/driver/router.js');
 const { startApp } = await import('./app/app.js');
 const plugins = await Promise.all(services.map(async (one) => (await one.plugin()).plugin));
 
@@ -161,4 +161,4 @@ onSignal = (signal) => {
 };
 
 await Promise.race([service.untilReady(), sleep(FIRST_CALLS_WAIT_MS)]);
-driver.serve(createRouter({ service, log, waitsFor: () => service.waitingFor }));
+driver.serve(createDriverRouter({ service, log, waitsFor: () => service.waitingFor }));

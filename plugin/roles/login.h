@@ -17,11 +17,11 @@ static inline size_t padded(size_t length) { return (length + 3) & ~(size_t)3; }
 
 /*
  * An initiator process identifies itself in the ISID: RANDOM_ISID and the number of logins that it has completed, then a random
- * number. So a process without history has 0 logins. After MOST_LOGINS the number continues with 1.
+ * number. So a process without history has 0 logins. After MAX_LOGINS the number continues with 1.
  */
-enum { PROCESS_BYTES = 5, RANDOM_ISID = 0x80, MOST_LOGINS = 0x3f };
+enum { PROCESS_BYTES = 5, RANDOM_ISID = 0x80, MAX_LOGINS = 0x3f };
 
-static inline int after_login(int logins) { return logins % MOST_LOGINS + 1; }
+static inline int after_login(int logins) { return logins % MAX_LOGINS + 1; }
 
 /* Reasons for which the target refuses a login after the password was right: class and detail of the status. */
 enum {

@@ -98,12 +98,12 @@
 #include "transfer.h"
 
 enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
-enum { SECTOR_BYTES = 512, TRIES = 100, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
+enum { SECTOR_BYTES = 512, TRIES = 100, MAX_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* A keeper that somebody has paused must not stop all volumes. */
 enum { KEEPER_SECONDS = 2 };
 /* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
-enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
+enum { MIN_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
 /* The size limit of a volume's device. No file reaches it, so the device can grow: a change of the limit would wait for the disk. */
 static const off_t UNREACHED_BYTES = (off_t)1 << 62;
 
@@ -773,7 +773,7 @@ static int keep_allocated(int file, off_t *end, off_t wanted)
  */
 static off_t next_step(off_t missing)
 {
-    const off_t half = missing / 2 / LEAST_STEP_BYTES * LEAST_STEP_BYTES;
+    const off_t half = missing / 2 / MIN_STEP_BYTES * MIN_STEP_BYTES;
     return half > 0 ? half : missing;
 }
 
@@ -823,7 +823,7 @@ static int resize_balloon(const char *name, off_t wanted)
             step = next_step(wanted - end);
         if (fallocate(file, 0, end, step) == 0)
             end += step;
-        else if (errno != ENOSPC || keep_allocated(file, &end, wanted) < 0 || (step /= 2) < LEAST_STEP_BYTES)
+        else if (errno != ENOSPC || keep_allocated(file, &end, wanted) < 0 || (step /= 2) < MIN_STEP_BYTES)
             return -1;
     }
     if (flock(file, LOCK_UN) < 0 || (found.st_size == 0 && wanted > 0 && show_first_balloon(file) < 0))
@@ -850,7 +850,7 @@ static int hold(const char *device, const char *type, char *options, const char 
 static int receive(int connection, char *buffer, char *fields[])
 {
     unsigned char count = 0;
-    if (read(connection, &count, 1) != 1 || count > MOST_FIELDS)
+    if (read(connection, &count, 1) != 1 || count > MAX_FIELDS)
         return 0;
     size_t length = 0;
     for (int found = 0; found < count; length++) {
@@ -869,7 +869,7 @@ static int receive(int connection, char *buffer, char *fields[])
 static int serve(int connection)
 {
     char buffer[REQUEST_BYTES];
-    char *fields[MOST_FIELDS];
+    char *fields[MAX_FIELDS];
     const int count = receive(connection, buffer, fields);
     if (count == 4 && strcmp(fields[0], "attach") == 0)
         return attach(connection, fields[1], fields[2], fields[3]);

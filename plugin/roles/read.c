@@ -35,7 +35,7 @@
 enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, PROGRAM_WORD };
 /* restic has no such exit code. */
 enum { CANNOT_MOUNT = 120 };
-enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64, LEAST_SECTOR_BYTES = 512 };
+enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64, MIN_SECTOR_BYTES = 512 };
 /* Covers the superblocks of ext4, xfs and btrfs. */
 enum { HEAD_BYTES = 128 * 1024 };
 static const unsigned long MOUNT_FLAGS = MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
@@ -95,7 +95,7 @@ int expose_file(const char *path, const char *name)
     const int file = open(path, O_RDWR | O_CLOEXEC);
     if (file < 0)
         fail("open the image");
-    if (file < 0 || attach(file, LEAST_SECTOR_BYTES, name, device) < 0)
+    if (file < 0 || attach(file, MIN_SECTOR_BYTES, name, device) < 0)
         return 1;
     dprintf(STDOUT_FILENO, "%s\n", device + strlen("/dev/loop"));
     for (;;)

@@ -19,9 +19,9 @@
 #include "transfer.h"
 
 /* The sender has at most this many summaries that it has not answered. They fit into any buffer, so to send one never waits for it. */
-enum { MOST_AHEAD = 64 };
+enum { MAX_AHEAD = 64 };
 /* The second thread waits for this much, because each sync has a cost of its own. */
-enum { LEAST_CHECKED_BYTES = 32 * 1024 * 1024 };
+enum { MIN_CHECKED_BYTES = 32 * 1024 * 1024 };
 enum { TOLD_BYTES = 1024, DIGESTS_BYTES = CHUNKS * sizeof(struct digest), LARGEST_ERRNO = 4095 };
 
 /* The digests have the second name while they may differ from the file, so that nobody trusts them after a crash. */
@@ -36,7 +36,7 @@ struct receiver {
     /* What has arrived for a window, what the file had there, and what the second thread has read back. */
     char *arrived, *former, *checked;
     /* The starts of the summaries that the sender has got. It has answered those before `answered`. */
-    off_t told_starts[MOST_AHEAD];
+    off_t told_starts[MAX_AHEAD];
     long told, answered;
     /* Where to look for the next summary. */
     off_t next_told;
@@ -176,11 +176,11 @@ static int find_untold(const struct receiver *receiver, struct summary *summary)
 
 static int tell_ahead(struct receiver *receiver)
 {
-    while (receiver->next_told != END_OF_FILE && receiver->told - receiver->answered < MOST_AHEAD) {
+    while (receiver->next_told != END_OF_FILE && receiver->told - receiver->answered < MAX_AHEAD) {
         struct summary summary;
         if (find_untold(receiver, &summary) < 0 || tell(receiver, &summary, sizeof summary) < 0)
             return -1;
-        receiver->told_starts[receiver->told++ % MOST_AHEAD] = summary.start;
+        receiver->told_starts[receiver->told++ % MAX_AHEAD] = summary.start;
         receiver->next_told = summary.start == END_OF_FILE ? END_OF_FILE : summary.start + WINDOW_BYTES;
     }
     return 0;
@@ -192,7 +192,7 @@ static int read_answer(struct receiver *receiver, struct summary *theirs, off_t 
     const struct receiving *request = receiver->request;
     if (tell_ahead(receiver) < 0 || read_summary(request->input, theirs, least_start, request->size) < 0)
         return -1;
-    const off_t awaited = receiver->told_starts[receiver->answered % MOST_AHEAD];
+    const off_t awaited = receiver->told_starts[receiver->answered % MAX_AHEAD];
     if (theirs->start == END_OF_FILE && theirs->failure > 0 && theirs->failure <= LARGEST_ERRNO)
         receiver->sender_failure = (int)theirs->failure;
     if (theirs->start == awaited)
@@ -273,7 +273,7 @@ static int pass_on(struct receiver *receiver, off_t start)
     pthread_mutex_lock(&receiver->lock);
     receiver->written_end = start + WINDOW_BYTES;
     receiver->unchecked_bytes += bytes_of(receiver->changed[start / WINDOW_BYTES]);
-    if (receiver->unchecked_bytes >= LEAST_CHECKED_BYTES)
+    if (receiver->unchecked_bytes >= MIN_CHECKED_BYTES)
         pthread_cond_signal(&receiver->has_work);
     const int failure = receiver->failure;
     pthread_mutex_unlock(&receiver->lock);
@@ -327,7 +327,7 @@ static void *check_windows(void *shared)
     struct receiver *receiver = shared;
     pthread_mutex_lock(&receiver->lock);
     for (off_t start = 0, is_last = 0; !is_last && !receiver->failure;) {
-        if (!receiver->is_written && receiver->unchecked_bytes < LEAST_CHECKED_BYTES) {
+        if (!receiver->is_written && receiver->unchecked_bytes < MIN_CHECKED_BYTES) {
             pthread_cond_wait(&receiver->has_work, &receiver->lock);
             continue;
         }

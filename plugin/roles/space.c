@@ -53,7 +53,7 @@ static uint32_t le32(const uint8_t *at) { return le16(at) | le16(at + 2) << 16; 
 static int is_journal(int fd, off64_t offset)
 {
     enum { SUPERBLOCK_AT = 1024, MAGIC_AT = 0x38, BLOCK_SIZE_AT = 0x18, BACKUP_TYPE_AT = 0xfd, BLOCKS_AT = 0x10c };
-    enum { HEADER = 12, EXTENT = 12, MOST_EXTENTS = 4, EXT4_MAGIC = 0xef53, EXTENT_MAGIC = 0xf30a };
+    enum { HEADER = 12, EXTENT = 12, MAX_EXTENTS = 4, EXT4_MAGIC = 0xef53, EXTENT_MAGIC = 0xf30a };
     /* The superblock has the size of a block as N in 2^N KiB. */
     enum { LARGEST_BLOCK_SIZE = 6 };
     uint8_t super[1024];
@@ -68,7 +68,7 @@ static int is_journal(int fd, off64_t offset)
     if (block_size > LARGEST_BLOCK_SIZE)
         return 0;
     const uint64_t block = (uint64_t)offset >> (10 + block_size);
-    for (uint32_t i = 0; depth == 0 && i < count && i < MOST_EXTENTS; i++) {
+    for (uint32_t i = 0; depth == 0 && i < count && i < MAX_EXTENTS; i++) {
         const uint8_t *extent = blocks + HEADER + i * EXTENT;
         const uint64_t first = le32(extent + 8) | (uint64_t)le16(extent + 6) << 32;
         if (block >= first && block < first + le16(extent + 4))

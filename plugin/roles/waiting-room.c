@@ -77,25 +77,25 @@ static uint32_t hash_of(const struct sockaddr_storage *from)
 static int *count_of(const struct guest *guest) { return &guests_of_address[guest->address_hash % SLOTS]; }
 
 /* Expected guests have admissions of their own, so other guests from their address do not count. */
-static int64_t *address_turn_of(const struct guest *guest)
+static int64_t *address_admission(const struct guest *guest)
 {
     return &last_admission_of_address[(guest->address_hash + (uint32_t)guest->greeting.is_expected) % SLOTS];
 }
 
-static int64_t *kind_turn_of(const struct guest *guest)
+static int64_t *kind_admission(const struct guest *guest)
 {
     const uint32_t variant = (uint32_t)(2 * guest->greeting.length) + (uint32_t)guest->greeting.is_expected;
     return &last_admission_of_kind[(guest->address_hash + variant) % SLOTS];
 }
 
-static void note_turn(const struct guest *guest, int64_t time) { *address_turn_of(guest) = *kind_turn_of(guest) = time; }
+static void note_admission(const struct guest *guest, int64_t time) { *address_admission(guest) = *kind_admission(guest) = time; }
 
 static int comes_before(const struct guest *one, const struct guest *other)
 {
-    if (*address_turn_of(one) != *address_turn_of(other))
-        return *address_turn_of(one) < *address_turn_of(other);
-    if (*kind_turn_of(one) != *kind_turn_of(other))
-        return *kind_turn_of(one) < *kind_turn_of(other);
+    if (*address_admission(one) != *address_admission(other))
+        return *address_admission(one) < *address_admission(other);
+    if (*kind_admission(one) != *kind_admission(other))
+        return *kind_admission(one) < *kind_admission(other);
     return one->lot < other->lot;
 }
 
@@ -209,7 +209,8 @@ static void pause_listeners(int is_wanted)
 
 static void add_admissions(int is_expected, double more)
 {
-    admissions_left[is_expected] = admissions_left[is_expected] + more > ADMISSIONS_AT_ONCE ? ADMISSIONS_AT_ONCE : admissions_left[is_expected] + more;
+    const double left = admissions_left[is_expected] + more;
+    admissions_left[is_expected] = left > ADMISSIONS_AT_ONCE ? ADMISSIONS_AT_ONCE : left;
 }
 
 static void refill(void)
@@ -235,7 +236,7 @@ static void end_overdue(void)
             send_away(&guests[at]);
 }
 
-static struct guest *whose_turn(void)
+static struct guest *next_guest(void)
 {
     struct guest *best = NULL;
     for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
@@ -300,7 +301,7 @@ int room_next(void)
     refill();
     handle_events();
     pause_listeners(accepts < 1);
-    struct guest *guest = whose_turn();
+    struct guest *guest = next_guest();
     if (!guest) {
         const int needs_ticks = guest_count > 0 || is_paused;
         if (is_ticking != needs_ticks)
@@ -310,7 +311,7 @@ int room_next(void)
     admissions_left[guest->greeting.is_expected] -= 1;
     guest->state = ADMITTED;
     guest->since = now();
-    note_turn(guest, guest->since);
+    note_admission(guest, guest->since);
     epoll_ctl(events, EPOLL_CTL_DEL, guest->fd, NULL);
     /* Another one may be admitted too. */
     tick_in(1);
@@ -323,7 +324,7 @@ size_t room_trust(int fd)
     if (!guest)
         return 0;
     const struct greeting greeting = guest->greeting;
-    note_turn(guest, 0);
+    note_admission(guest, 0);
     strike(guest);
     add_admissions(greeting.is_expected, 1);
     tick_in(1);

@@ -171,10 +171,10 @@ static int is_alone(int fd)
  */
 static int check_logins(int process, int recorded)
 {
-    const int missed = (process - recorded + MOST_LOGINS) % MOST_LOGINS;
-    if (missed == 0 || missed == MOST_LOGINS - 1)
+    const int missed = (process - recorded + MAX_LOGINS) % MAX_LOGINS;
+    if (missed == 0 || missed == MAX_LOGINS - 1)
         return 0;
-    if (missed > MOST_LOGINS / 2)
+    if (missed > MAX_LOGINS / 2)
         return REPLACED;
     _exit(EXIT_OUTDATED);
 }
@@ -184,7 +184,7 @@ static int decide(int fd, const uint8_t *isid)
 {
     struct writer last;
     char process[2 * PROCESS_BYTES + 1];
-    const int logins = isid[0] & MOST_LOGINS;
+    const int logins = isid[0] & MAX_LOGINS;
     if (!read_last_writer(&last))
         return TRY_AGAIN;
     for (int at = 0; at < PROCESS_BYTES; at++)

@@ -15,7 +15,7 @@ import type { EtcdMaintenance, Members, MemberStatus } from './state/members.js'
 import type { ManagerLock } from './members/manager-lock.js';
 import { QUOTA_BYTES } from './members/etcd-container.js';
 import type { MemberView, ObservedCluster } from './members/observation.js';
-import { nameOf, namesOf } from './members/plan.js';
+import { memberName, memberNames } from './members/plan.js';
 
 /** What `DatabaseUpkeep` needs. */
 export interface DatabaseUpkeepDeps {
@@ -71,7 +71,7 @@ export class DatabaseUpkeep {
       ({ unreachableMs }) => unreachableMs > 0 && unreachableMs < this.#deps.graceMs,
     );
     if (!leader || expected.length > 0) {
-      const missing = leader ? `${namesOf(expected)} to answer` : 'a leader';
+      const missing = leader ? `${memberNames(expected)} to answer` : 'a leader';
       this.doing = `${PROBLEM}: waiting for ${missing} before freeing space`;
       return false;
     }
@@ -124,7 +124,7 @@ export class DatabaseUpkeep {
     // etcd reports the used space late. So the first attempt defragments also if the data itself seems too large.
     const canHelp = status.dbBytesInUse <= this.#limit || this.#fullReport === null;
     if (status.dbBytes <= this.#limit || !canHelp) return status;
-    this.#begin(ctx, 'defragment', `${PROBLEM}: defragmenting the member on ${nameOf(member)}`);
+    this.#begin(ctx, 'defragment', `${PROBLEM}: defragmenting the member on ${memberName(member)}`);
     this.#nextAt = this.#deps.now() + AGAIN_MS;
     await members.defragment(ctx, member.clientUrl);
     this.#nextAt = -Infinity;

@@ -17,7 +17,7 @@ import { Formation, type FormationParts } from './members/formation.js';
 import type { FormationView } from './members/formation-view.js';
 import { MemberContainer } from './members/member-container.js';
 import type { EtcdContainerOptions } from './members/etcd-container.js';
-import { LEAST_FREE_BYTES, type MemberFailure, readFreeBytes } from './members/member-failure.js';
+import { MIN_FREE_BYTES, type MemberFailure, readFreeBytes } from './members/member-failure.js';
 import { type Membership, openMembership, type SavedMembership, urlOf } from './members/membership.js';
 import { Observation } from './members/observation.js';
 import type { Recovery } from './transition.js';
@@ -197,11 +197,11 @@ export class OwnCluster {
   }
 
   /** Starts the tasks of a host in a cluster; null for a host that runs alone. Runs until the signal aborts. */
-  startFormation(ctx: Ctx, surroundings: Surroundings): Formation | null {
+  startFormation(ctx: Ctx, deps: FormationDeps): Formation | null {
     const { advertise } = this.#membership.current;
     if (advertise === null) return null;
     const { graceMs, log, paths, port } = this.#parts;
-    const { hostname, knownUrls, node, sharesEngine, unavailableMs } = surroundings;
+    const { hostname, knownUrls, node, sharesEngine, unavailableMs } = deps;
     return new Formation(ctx, {
       node,
       hostname,
@@ -223,7 +223,7 @@ export class OwnCluster {
   }
 }
 
-type Surroundings = Pick<
+type FormationDeps = Pick<
   FormationParts,
   'node' | 'sharesEngine' | 'unavailableMs' | 'hostname' | 'knownUrls'
 >;
@@ -235,7 +235,7 @@ export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = rea
     answer.catch(async (reason: unknown) => {
       if (!hasCode(reason, 'unavailable', 'deadline_exceeded')) throw reason;
       const free = await freeBytes(paths.view(paths.etcdData)).catch(() => Infinity);
-      if (free >= LEAST_FREE_BYTES) throw reason;
+      if (free >= MIN_FREE_BYTES) throw reason;
       const full = `the disk of this host is full: free some space at ${paths.etcdData}, where less than 64 MiB are left`;
       throw new AppError(reason.code, `${reason.message} (${full})`, { cause: reason });
     });

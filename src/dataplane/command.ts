@@ -109,15 +109,15 @@ export function reportsErrno(reason: unknown, errno: keyof typeof ERRNO_TEXTS): 
 const LONGEST_MS = 24 * 60 * 60_000;
 
 /** One or several programs that work on a device. */
-export type LongWork = (ctx: Ctx) => Promise<CommandResult>;
+export type DeviceWork = (ctx: Ctx) => Promise<CommandResult>;
 
 /** Returns the work of one program without a time limit. */
-export function longCommand(program: string, args: readonly string[]): LongWork {
+export function longCommand(program: string, args: readonly string[]): DeviceWork {
   return (ctx) => runCommand(ctx, program, args, { timeoutMs: Infinity });
 }
 
 /** Keeps the device open between two programs, so that no other volume can get its name. */
-async function whileOpen(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
+async function whileOpen(ctx: Ctx, device: string, work: DeviceWork): Promise<CommandResult> {
   const handle = await open(device, 'r');
   try {
     return await work({ ...ctx, signal: AbortSignal.timeout(LONGEST_MS) });
@@ -148,7 +148,7 @@ export class LongCommands {
    * Runs the program, or waits for the one that already runs on the device.
    * @throws `unavailable` if it needs more time than the caller has
    */
-  run(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
+  run(ctx: Ctx, device: string, work: DeviceWork): Promise<CommandResult> {
     let result = this.#running.get(device);
     if (!result) {
       result = whileOpen(ctx, device, work).finally(() => {

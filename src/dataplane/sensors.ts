@@ -40,7 +40,7 @@ export interface Sensors {
   /** Returns a text that changes with the state of the volume's target and initiator. Empty if neither runs. Never rejects. */
   fingerprintOf(ctx: Ctx, volumeId: string): Promise<string>;
   /** Compares the mounts and the pools with those at the last call. */
-  lookAtHost(): Promise<HostChanges>;
+  pollHost(): Promise<HostChanges>;
 }
 
 /** Creates the sensors of this host. They start no program before the first `watch`. */
@@ -68,7 +68,7 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
       );
       return (await Promise.all(asked)).join('');
     },
-    lookAtHost: createHostLook(paths),
+    pollHost: createHostPoller(paths),
   };
 }
 
@@ -124,7 +124,7 @@ class DirectoryWatcher {
 }
 
 /** Returns a function that compares the mounts and the pools with those of its last call. */
-function createHostLook(paths: HostPaths): () => Promise<HostChanges> {
+function createHostPoller(paths: HostPaths): () => Promise<HostChanges> {
   const volumes = `${path.dirname(paths.mountpoint('any'))}/`;
   const state = paths.view(paths.state);
   let last = { mounts: '', pools: '', others: '' };

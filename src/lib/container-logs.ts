@@ -54,7 +54,7 @@ const SETTLE_MS = 500;
 /** Also finds the containers of a host that was unavailable. */
 const SCAN_MS = 5000;
 /** If the reader is slower than the containers, their logs are read more slowly. */
-const MOST_WAITING_CHARS = 8 * 2 ** 20;
+const MAX_WAITING_CHARS = 8 * 2 ** 20;
 const ANSWER_MS = 20_000;
 const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 /** Pause before a log is read again that had nothing new, for example because the container has the log driver `none`. */
@@ -68,7 +68,7 @@ const LAST_RETRIES = 3;
 const NO_LOG = /no such container|marked for removal|does not support reading/i;
 const MAX_EVENT_CHARS = 2 ** 20;
 /** Containers whose last line is known, also of those that no longer exist. */
-const MOST_POSITIONS = 10_000;
+const MAX_POSITIONS = 10_000;
 /** At least this number of the newest lines is recognized if the engine repeats them. */
 const RECENT_LINES = 30_000;
 
@@ -180,7 +180,7 @@ class FollowedLogs {
   readonly #signal: AbortSignal;
   readonly #open = new Set<string>();
   /** ID -> time of the last line. */
-  readonly #last = new RecentMap<string, string>(MOST_POSITIONS);
+  readonly #last = new RecentMap<string, string>(MAX_POSITIONS);
   readonly #recent = new RecentLines();
   #arrived: { readonly line: LogLine; readonly at: number }[] = [];
   #arrivedChars = 0;
@@ -244,7 +244,7 @@ class FollowedLogs {
       this.#last.set(id, newest);
       this.#arrived.push({ line, at: performance.now() });
       this.#arrivedChars += sizeOf(line);
-      while (this.#arrivedChars > MOST_WAITING_CHARS && !isAborted(this.#signal))
+      while (this.#arrivedChars > MAX_WAITING_CHARS && !isAborted(this.#signal))
         await sleep(SETTLE_MS / 5, this.#signal);
     }
     return { hasNew: newest !== before, hasFailed };

@@ -133,8 +133,8 @@ export interface Condition {
 }
 
 /** More conditions, or longer values, would block the volume driver for seconds. */
-const MOST_CONDITIONS = 32;
-const MOST_CHARS = 255;
+const MAX_CONDITIONS = 32;
+const MAX_CHARS = 255;
 
 const CONDITION = /^([a-zA-Z0-9_][a-zA-Z0-9_./-]{0,127})(==?|!=)(~?)([^\s,]{1,200})$/;
 
@@ -145,10 +145,10 @@ const CONDITION = /^([a-zA-Z0-9_][a-zA-Z0-9_./-]{0,127})(==?|!=)(~?)([^\s,]{1,20
 export function parseConditions(option: 'constraint' | 'affinity', text: string): readonly Condition[] {
   const items = text.split(',').map((item) => item.trim().replace(new RegExp(`^${option}:`), ''));
   const given = items.filter((item) => item !== '');
-  if (given.length > MOST_CONDITIONS)
+  if (given.length > MAX_CONDITIONS)
     throw new AppError(
       'invalid_argument',
-      `option ${option}: ${String(given.length)} conditions are too many; allowed: ${String(MOST_CONDITIONS)}`,
+      `option ${option}: ${String(given.length)} conditions are too many; allowed: ${String(MAX_CONDITIONS)}`,
     );
   return given.map((item) => parseCondition(option, item));
 }
@@ -167,7 +167,7 @@ function parseCondition(option: string, text: string): Condition {
 
 /** True if a host with these values meets the condition. For `==`, one of the values must match; for `!=`, none may match. */
 export function isMet({ isWanted, pattern }: Condition, values: readonly string[]): boolean {
-  return values.some((value) => matchesGlob(pattern, value.slice(0, MOST_CHARS))) === isWanted;
+  return values.some((value) => matchesGlob(pattern, value.slice(0, MAX_CHARS))) === isWanted;
 }
 
 /**

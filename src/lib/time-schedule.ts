@@ -22,7 +22,7 @@ export interface ScheduledCopy {
   readonly periods?: readonly string[] | undefined;
 }
 
-const MOST_KEPT = 1000;
+const MAX_KEPT = 1000;
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** 1 January 1970 was a Thursday. */
@@ -31,7 +31,7 @@ const DAYS_SINCE_MONDAY = 3;
 const CORRECTION_MS = 600_000;
 
 /** Describes the syntax for users. */
-export const scheduleSyntax = `PERIOD:NUMBER, separated by commas, e.g. hourly:24,daily:7; periods: ${periods.join(', ')}; numbers: 1 to ${String(MOST_KEPT)}; none: no schedule`;
+export const scheduleSyntax = `PERIOD:NUMBER, separated by commas, e.g. hourly:24,daily:7; periods: ${periods.join(', ')}; numbers: 1 to ${String(MAX_KEPT)}; none: no schedule`;
 
 /** Reads a schedule. Returns null if the text has another form. */
 export function parseSchedule(text: string): Schedule | null {
@@ -39,7 +39,7 @@ export function parseSchedule(text: string): Schedule | null {
   for (const item of ['', 'none'].includes(text.trim()) ? [] : text.split(',')) {
     const [, name, count] = /^([a-z]+):([1-9]\d*)$/.exec(item.trim()) ?? [];
     const period = periods.find((one) => one === name);
-    if (period === undefined || schedule.has(period) || Number(count) > MOST_KEPT) return null;
+    if (period === undefined || schedule.has(period) || Number(count) > MAX_KEPT) return null;
     schedule.set(period, Number(count));
   }
   return schedule;

@@ -93,7 +93,7 @@ export class StoppingContainers {
     return [...this.#signals.keys()];
   }
 
-  hear(event: DockerEvent): void {
+  onEvent(event: DockerEvent): void {
     const { type, action, actorId, attributes } = event;
     if (type !== 'container') return;
     if (action === 'die') this.forget(actorId);

@@ -17,10 +17,10 @@ import {
   type Policy,
   type Remarks,
   type Subject,
-  subjectOf,
+  policySubjectOf,
 } from './policies/policy.js';
-import type { Problem } from './problems.js';
-import type { Fallback, Registry } from './registry.js';
+import type { RegistrationProblem } from './problems.js';
+import type { FallbackEntry, Registry } from './registry.js';
 
 /** What is needed to call the policies, and where their results go. */
 export interface EvaluationOptions {
@@ -47,7 +47,7 @@ const NO_KEYS: ReadonlyMap<string, string> = new Map();
  */
 const SLOW_LIMIT = 5;
 /** Each successful call lowers the count of slow calls by this much. */
-const SLOW_FORGIVEN = 0.2;
+const SLOW_COUNT_DECAY = 0.2;
 /** For one policy and object. A container can have thousands of ports with the same mistake. */
 const MAX_REMARKS = 10;
 
@@ -57,7 +57,7 @@ interface PolicyState {
   /** The last error, until a call succeeds. */
   readonly problems: Map<string, { readonly object: string; readonly problem: string }>;
   /** What the last successful call has not registered, and why. */
-  readonly remarks: Map<string, readonly Problem[]>;
+  readonly remarks: Map<string, readonly RegistrationProblem[]>;
   readonly slowCalls: Map<string, number>;
   /** Objects whose current keys are unknown, because the policy failed or was skipped. */
   readonly unknown: Set<string>;
@@ -92,7 +92,7 @@ export class Evaluation {
   }
 
   /** All failures and remarks of all policies. */
-  allProblems(): Problem[] {
+  allProblems(): RegistrationProblem[] {
     return [...this.#policies].flatMap(([policy, { problems, remarks }]) => [
       ...[...problems.values()].map((failure) => ({ policy, ...failure, expected: false })),
       ...[...remarks.values()].flat(),
@@ -141,7 +141,7 @@ export class Evaluation {
       this.#options.registry.dropObject({ kind, id });
       return;
     }
-    const subject = subjectOf(kind, id, object, this.#node);
+    const subject = policySubjectOf(kind, id, object, this.#node);
     if (subject.container?.running === true) this.#running.set(id, subject.name);
     const temporary: unknown[] = [];
     for (const state of [...this.#policies.values()]) {
@@ -176,7 +176,7 @@ export class Evaluation {
       const key = objectKeyOf(subject);
       problems.delete(key);
       // Lowers the count instead of resetting it: if a container restarts all the time, slow and fast calls alternate.
-      const slow = (slowCalls.get(key) ?? 0) - SLOW_FORGIVEN;
+      const slow = (slowCalls.get(key) ?? 0) - SLOW_COUNT_DECAY;
       if (slow > 0) slowCalls.set(key, slow);
       else slowCalls.delete(key);
     } catch (reason) {
@@ -237,9 +237,9 @@ export class Evaluation {
 }
 
 class CollectedRemarks implements Remarks {
-  readonly problems: Problem[] = [];
-  readonly fallbacks = new Map<string, Fallback>();
-  readonly #about: Pick<Problem, 'policy' | 'object'>;
+  readonly problems: RegistrationProblem[] = [];
+  readonly fallbacks = new Map<string, FallbackEntry>();
+  readonly #about: Pick<RegistrationProblem, 'policy' | 'object'>;
   readonly #createdMs: number;
 
   constructor(policy: string, { kind, name, inspect }: Subject) {
@@ -255,7 +255,7 @@ class CollectedRemarks implements Remarks {
     this.#add(text, true);
   }
 
-  ifTaken(key: string, entry: Fallback['entry'], isFinal = false): void {
+  ifTaken(key: string, entry: FallbackEntry['entry'], isFinal = false): void {
     this.fallbacks.set(key, { entry, isFinal, createdMs: this.#createdMs });
   }
 

@@ -104,7 +104,7 @@ export function noteOf(node: string, action: 'gap' | 'lost', gap: Omit<Gap, 'rea
  * The key of an event in the journal. It is the same on every delivery, so no event is saved twice. Keys sort by time, and a
  * hash distinguishes events of the same nanosecond.
  */
-export function keyOf(node: string, event: DockerEvent): string {
+export function journalKey(node: string, event: DockerEvent): string {
   const hash = createHash('sha256').update(eventIdentity(event)).digest('hex').slice(0, 16);
   return keys.event(node, timeDigits(BigInt(event.timeNano)), hash);
 }

@@ -24,7 +24,7 @@ import {
   CLOCK_TOLERANCE_NANO,
   isRoutineEvent,
   keyAt,
-  keyOf,
+  journalKey,
   noteOf,
   recordOf,
   timeOf,
@@ -142,7 +142,7 @@ export class Journal {
 
   #putOf(event: DockerEvent): Put {
     const { node } = this.#options;
-    return { key: keyOf(node, event), value: records.event.encode(recordOf(node, event)) };
+    return { key: journalKey(node, event), value: records.event.encode(recordOf(node, event)) };
   }
 
   #lose(count: number, sinceNano: string, untilNano: string): void {

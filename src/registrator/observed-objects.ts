@@ -99,7 +99,7 @@ interface Query extends Affected {
   /** Of a container: IDs of the image and the container of which its inspection has a part. */
   related?: readonly (string | null)[];
   /** Events since the running inspection began, which its result may lack. */
-  heard?: DockerEvent[];
+  eventsMeanwhile?: DockerEvent[];
   /** As in the last request. */
   isGone?: boolean;
   /** The last report to the listener. Never rejects. */
@@ -234,10 +234,10 @@ export class ObservedObjects {
   }
 
   #onEvent(event: DockerEvent): void {
-    this.#stopping.hear(event);
+    this.#stopping.onEvent(event);
     const query = this.#queries.get(nameOf({ kind: 'container', id: event.actorId }));
     if (!query || !takesOutOfService(event)) return;
-    if (this.#running.has(query)) query.heard?.push(event);
+    if (this.#running.has(query)) query.eventsMeanwhile?.push(event);
     const read = () => (query.last ? afterEvents(uncompress(query.last), [event]) : undefined);
     // If the listener fails, the inspection that follows each event reports the container again.
     this.#report(query, event.actorId, read).catch(() => undefined);
@@ -364,7 +364,7 @@ export class ObservedObjects {
     const { kind } = list;
     const { objects } = this.#options;
     if (kind === 'container')
-      for (const event of (await objects.pastSignals?.(ctx)) ?? []) this.#stopping.hear(event);
+      for (const event of (await objects.pastSignals?.(ctx)) ?? []) this.#stopping.onEvent(event);
     const existing = await this.#answerTo(list, objects.list(ctx, kind));
     const known = this.#objects().flatMap((query) => (query.kind === kind ? [query.id] : []));
     const signalled = kind === 'container' ? this.#stopping.ids : [];
@@ -379,7 +379,7 @@ export class ObservedObjects {
 
   async #inspect(ctx: Ctx, query: Query, id: string): Promise<void> {
     this.#counts.inspections += 1;
-    const heard = (query.heard = []);
+    const eventsMeanwhile = (query.eventsMeanwhile = []);
     const listedAt = this.#dormantListedAt;
     const inspected = query.isGone
       ? null
@@ -387,7 +387,7 @@ export class ObservedObjects {
     const isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
     // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip the object.
     query.isDormant = isDormant && listedAt === this.#dormantListedAt;
-    await this.#report(query, id, () => afterEvents(inspected, heard));
+    await this.#report(query, id, () => afterEvents(inspected, eventsMeanwhile));
   }
 
   /**

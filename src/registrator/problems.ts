@@ -1,5 +1,5 @@
 /** Why something is not registered. Each stage of the registrator lists its own reasons; `/v1/registry` shows all of them. */
-export interface Problem {
+export interface RegistrationProblem {
   /** `POLICY/INSTANCE`. Null: it concerns all policies. */
   readonly policy: string | null;
   /** `container web`, for example, or the name of a backend. */

@@ -25,7 +25,7 @@ import { type ObjectLimits, ObservedObjects, type ObjectStats } from './observed
 import { PolicyLibrary, type PolicyLibraryOptions, type PolicyStatus } from './policies/library.js';
 import { Sandbox } from './policies/sandbox.js';
 import type { NodeOfSubject } from './policies/policy.js';
-import type { Problem } from './problems.js';
+import type { RegistrationProblem } from './problems.js';
 import { parseSource, Registry } from './registry.js';
 import { TraefikFiles } from './traefik/files.js';
 
@@ -58,7 +58,7 @@ export interface RegistratorStats {
   readonly backends: Readonly<Record<string, BackendStats>>;
   readonly policies: readonly PolicyStatus[];
   /** Why something is not registered. What is wrong comes before what is expected. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly RegistrationProblem[];
 }
 
 /** Connects the five stages. It starts to work when it is created. */
@@ -245,7 +245,7 @@ export class Registrator {
   }
 
   /** In the order of the stages. */
-  #problems(): Problem[] {
+  #problems(): RegistrationProblem[] {
     const { backends } = this.#options;
     const wrong = (policy: string | null, object: string, problem: string) => ({
       policy,
@@ -283,10 +283,10 @@ export class Registrator {
   }
 
   /** Returns why policies are not loaded, then their failures and remarks. Marks those that `#policies` also shows. */
-  #policyProblems(): Problem[] {
+  #policyProblems(): RegistrationProblem[] {
     const notLoaded = this.#library
       .status()
-      .flatMap(({ name, from, problem }): Problem[] =>
+      .flatMap(({ name, from, problem }): RegistrationProblem[] =>
         problem === null
           ? []
           : [{ policy: name, object: from, problem, expected: false, inPolicyStatus: true }],
@@ -294,11 +294,11 @@ export class Registrator {
     const shown = this.#evaluation.problems.filter((last) =>
       notLoaded.every(({ policy }) => policy !== last.policy),
     );
-    const isShown = (one: Problem) =>
+    const isShown = (one: RegistrationProblem) =>
       shown.some(({ policy, problem }) => policy === one.policy && problem === one.problem);
     const evaluated = this.#evaluation
       .allProblems()
-      .map((one): Problem => (isShown(one) ? { ...one, inPolicyStatus: true } : one));
+      .map((one): RegistrationProblem => (isShown(one) ? { ...one, inPolicyStatus: true } : one));
     return [...notLoaded, ...evaluated];
   }
 

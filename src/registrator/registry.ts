@@ -17,7 +17,7 @@ import { keysOf, type Policy } from './policies/policy.js';
 import type { KeyProblem } from './problems.js';
 
 /** The entry that a container gets if another one has the key that it wants. */
-export interface Fallback {
+export interface FallbackEntry {
   readonly entry: () => readonly [key: string, value: unknown];
   /** When the container was created. So the same one gets the key after a restart of the registrator. */
   readonly createdMs: number;
@@ -27,7 +27,7 @@ export interface Fallback {
 
 interface GivenValue extends Pick<Policy, 'merge' | 'overwrite'> {
   readonly value: string;
-  readonly fallback?: Fallback | undefined;
+  readonly fallback?: FallbackEntry | undefined;
 }
 
 interface SourceValue extends Candidate, GivenValue {
@@ -89,7 +89,7 @@ export class Registry {
     policy: Policy,
     object: ObjectName,
     keys: ReadonlyMap<string, string>,
-    fallbacks?: ReadonlyMap<string, Fallback>,
+    fallbacks?: ReadonlyMap<string, FallbackEntry>,
   ): void {
     const objectName = objectKeyOf(object);
     const source = sourceOf(policy.name, objectName);

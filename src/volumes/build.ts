@@ -8,7 +8,7 @@ import { readActivities } from '../dataplane/access/activity.js';
 import { Ownership } from '../dataplane/pools/ceph/client/ownership.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
-import { createRbdAccess, tellMonitors } from '../dataplane/access/rbd-access.js';
+import { createRbdAccess, sendMonitors } from '../dataplane/access/rbd-access.js';
 import { type CephClient, createCeph } from '../dataplane/pools/ceph/client/client.js';
 import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
@@ -188,7 +188,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   void followMonitors(ctx, {
     records,
     ceph,
-    tellInitiator: (caller, id, pool) => tellMonitors(caller, paths, id, pool),
+    updateInitiator: (caller, id, pool) => sendMonitors(caller, paths, id, pool),
   });
   return {
     ...connected,

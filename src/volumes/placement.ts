@@ -13,7 +13,7 @@ import {
 import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
 import { findLackOfRoom, hasName } from '../cluster/scheduler/built-in.js';
-import type { Host, RankedHost, Verdict, Workload } from '../cluster/scheduler/scheduler.js';
+import type { CandidateHost, RankedHost, HostVerdict, Workload } from '../cluster/scheduler/scheduler.js';
 import type { PopulatingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
 import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
@@ -124,7 +124,7 @@ export async function chooseHost(
     if (records.isDrained(node)) throw drainedNodeError(name, records.nodeName(node));
     return node;
   }
-  const ranked = await rankHosts(ctx, deps, volume, { ruledOut: [...failed.keys()] });
+  const ranked = await rankHostsForVolume(ctx, deps, volume, { ruledOut: [...failed.keys()] });
   const best = ranked.find(({ host, isPossible }) => isPossible && !failed.has(host));
   if (best) return best.host;
   const reasons = ranked.map(({ host, hostname, reason }) => `${hostname}: ${failed.get(host) ?? reason}`);
@@ -136,7 +136,7 @@ export async function chooseHost(
  * Ranks the hosts for a new volume, the best first.
  * @throws what the scheduler throws; `invalid_argument` if the requested host does not exist
  */
-export async function rankHosts(
+export async function rankHostsForVolume(
   ctx: Ctx,
   deps: PlaceDeps,
   volume: NewVolume,
@@ -188,13 +188,13 @@ async function askScheduler(
   ctx: Ctx,
   deps: PlaceDeps,
   workload: Workload,
-  { hosts, ruledOut }: { readonly hosts: readonly Host[]; readonly ruledOut: readonly string[] },
-): Promise<readonly Verdict[]> {
+  { hosts, ruledOut }: { readonly hosts: readonly CandidateHost[]; readonly ruledOut: readonly string[] },
+): Promise<readonly HostVerdict[]> {
   const verdicts = await deps.scheduler.rank(ctx, workload, hosts);
   const open = verdicts.filter(({ host }) => !ruledOut.includes(host));
   if (open.some(({ isPossible }) => isPossible)) return verdicts;
   // A host that is unavailable, drained or unwanted has another reason, and is not asked.
-  const lacksRoom = (host: Host) =>
+  const lacksRoom = (host: CandidateHost) =>
     open.some((verdict) => verdict.host === host.id && verdict.reason === findLackOfRoom(workload, host));
   const present = await Promise.all(
     hosts.map(async (host) => (lacksRoom(host) ? withPresentPools(ctx, deps, host) : host)),
@@ -211,7 +211,11 @@ async function askScheduler(
 }
 
 /** Names the trash on the disk that lacks room for the workload. */
-function trashHintFor({ records }: PlaceDeps, { needs: { disk } }: Workload, { id, pools }: Host): string {
+function trashHintFor(
+  { records }: PlaceDeps,
+  { needs: { disk } }: Workload,
+  { id, pools }: CandidateHost,
+): string {
   const pool = disk && pools[disk.pool];
   if (!pool) return '';
   const recorded = records.nodeRecords().find((record) => record.id === id)?.pools;
@@ -227,7 +231,7 @@ function trashHintFor({ records }: PlaceDeps, { needs: { disk } }: Workload, { i
   );
 }
 
-async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: Host): Promise<Host> {
+async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: CandidateHost): Promise<CandidateHost> {
   const { records } = deps;
   const record = records.nodeRecords().find(({ id }) => id === host.id);
   if (!record) return host;
@@ -240,11 +244,11 @@ async function hostsOf(
   { node, records, liveness, inventory }: PlaceDeps,
   { affinities }: Placement,
   ports: ReadonlyMap<string, readonly number[]>,
-): Promise<Host[]> {
+): Promise<CandidateHost[]> {
   const byNode = storedByNode(records);
   const wantsContainers = affinities.some(({ key }) => key !== 'volume');
   return Promise.all(
-    records.nodeRecords().map(async (record): Promise<Host> => {
+    records.nodeRecords().map(async (record): Promise<CandidateHost> => {
       const known = wantsContainers ? await inventory.read(ctx, record.id) : null;
       const { id, hostname, facts = {} } = record;
       return {
@@ -270,7 +274,7 @@ function storedByNode(records: PlaceDeps['records']): StoredByNode {
   return Map.groupBy(stored, ({ replica }) => replica.node);
 }
 
-function poolsOf({ id, pools }: NodeRecord, byNode: StoredByNode): Host['pools'] {
+function poolsOf({ id, pools }: NodeRecord, byNode: StoredByNode): CandidateHost['pools'] {
   const stored = byNode.get(id) ?? [];
   const promisedIn = (pool: string) =>
     stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);

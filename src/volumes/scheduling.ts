@@ -4,7 +4,7 @@ import { AppError } from '../errors.js';
 import { parsePlacementDefaults } from '../lib/placement.js';
 import type { ContainerRanking, RankedHost } from '../cluster/scheduler/scheduler.js';
 import type { VolumeDeps } from './deps.js';
-import { isPlaced, rankFor, rankHosts, readNewVolume } from './placement.js';
+import { isPlaced, rankFor, rankHostsForVolume, readNewVolume } from './placement.js';
 
 /** A volume as `docker volume create` would ask for it. */
 export interface VolumeRequest {
@@ -57,7 +57,7 @@ async function explain(
       'invalid_argument',
       `pool ${volume.spec.pool} is in Ceph, so no host stores the volume, and each can mount it. To rank the hosts, name a pool of theirs with -o pool=`,
     );
-  const ranked = await rankHosts(ctx, deps, volume);
+  const ranked = await rankHostsForVolume(ctx, deps, volume);
   if (isPlaced(deps, volume)) return ranked;
   const isDrained = records.isDrained(node);
   const reasonHere = isDrained ? 'is drained' : 'this host, because no placement options are set';

@@ -13,7 +13,7 @@ import { emptyInventory } from '../fakes/volume-deps.js';
 import { records } from '../../src/cluster/state/records.js';
 import { openRecordCache } from '../../src/cluster/state/record-cache.js';
 import { parseOptions } from '../../src/config/volume-options/options.js';
-import { rankHosts } from '../../src/volumes/placement.js';
+import { rankHostsForVolume } from '../../src/volumes/placement.js';
 import { newTargetRecord, newVolumeRecord } from '../../src/volumes/requests/creation.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
@@ -68,7 +68,7 @@ test('measures the choice of a host for a volume', async () => {
   const request = { name: 'db', spec, placement: { ...anywhere, strategy: 'spread' as const } };
   const times: number[] = [];
   for (let round = 0; round < sized(100, 3); round += 1)
-    times.push(await timedMs(() => rankHosts(ctx, deps, request)));
+    times.push(await timedMs(() => rankHostsForVolume(ctx, deps, request)));
   atMost('choice of a host, 1,000 volumes on 30 hosts', median(times), {
     goal: 20,
     unit: 'ms',

@@ -12,7 +12,7 @@ import { createLog } from '../../src/log.js';
 import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
 import { loadUserPolicy } from '../../src/registrator/policies/user-policies.js';
 import { Sandbox } from '../../src/registrator/policies/sandbox.js';
-import { createInstance, subjectOf } from '../../src/registrator/policies/policy.js';
+import { createInstance, policySubjectOf } from '../../src/registrator/policies/policy.js';
 import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import type { State } from '../../src/cluster/state/state.js';
@@ -270,7 +270,11 @@ test('measures how long a user policy runs in the sandbox', async () => {
   const policy = createInstance(await loadUserPolicy(sandbox, 'own', source), 'own', {});
   const id = '0123abcd'.repeat(8);
   const inspection = inspectionOf(id, { number: 7, version: 0 });
-  const subject = subjectOf('container', id, inspection, { id: 'n', hostname: 'h', address: '192.0.2.1' });
+  const subject = policySubjectOf('container', id, inspection, {
+    id: 'n',
+    hostname: 'h',
+    address: '192.0.2.1',
+  });
   const tookMs: number[] = [];
   for (let round = 0; round < sized(2000, 50); round += 1)
     tookMs.push(await timedMs(() => policy.run(subject)));

@@ -3,7 +3,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { anywhere, parseConditions } from '../../src/lib/placement.js';
 import { createLog } from '../../src/log.js';
-import type { Host, Scheduler, Workload } from '../../src/cluster/scheduler/scheduler.js';
+import type { CandidateHost, Scheduler, Workload } from '../../src/cluster/scheduler/scheduler.js';
 
 const GiB = 2 ** 30;
 export const newCtx = (signal = new AbortController().signal): Ctx => ({
@@ -12,7 +12,7 @@ export const newCtx = (signal = new AbortController().signal): Ctx => ({
   requestId: 'test',
 });
 
-export function host(id: string, freeGiB: number, more: Partial<Host> = {}): Host {
+export function host(id: string, freeGiB: number, more: Partial<CandidateHost> = {}): CandidateHost {
   return {
     id,
     hostname: id,

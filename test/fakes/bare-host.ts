@@ -11,7 +11,7 @@ import { keys } from '../../src/cluster/state/keys.js';
 import { openRecordCache, type RecordCache } from '../../src/cluster/state/record-cache.js';
 import {
   type AttachmentRecord,
-  type Deletion,
+  type DeletionMark,
   records,
   type VolumeRecord,
 } from '../../src/cluster/state/records.js';
@@ -43,7 +43,10 @@ export const volumeIs = (changes: Partial<VolumeRecord>): Writes => ({
 });
 
 /** `db` is removed, and its record is in the trash. */
-export function volumeIsInTrash(changes: Partial<VolumeRecord> = {}, more: Partial<Deletion> = {}): Writes {
+export function volumeIsInTrash(
+  changes: Partial<VolumeRecord> = {},
+  more: Partial<DeletionMark> = {},
+): Writes {
   const times = { deletedAt: '2026-03-01T00:00:00.000Z', expiresAt: '2999-03-01T00:00:00.000Z' };
   const deletion = { ...times, allocatedBytes: 0, isPurging: false, ...more };
   return {

@@ -16,8 +16,8 @@ import {
 } from '../../src/cluster/docker-api/engine-client.js';
 import { filtersIn } from '../../src/cluster/docker-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster/docker-api/lookup.js';
-import { type IsEmpty, Projects } from '../../src/cluster/docker-api/projects.js';
-import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
+import { type IsEmpty, ProjectLocator } from '../../src/cluster/docker-api/projects.js';
+import type { EngineHost, EngineHosts } from '../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json.js';
@@ -66,7 +66,7 @@ export interface EngineCluster {
   readonly nodes: () => string[];
   readonly state: State;
   readonly isEmpty: IsEmpty;
-  readonly projects: Projects;
+  readonly projects: ProjectLocator;
   readonly socketPath: string;
   readonly close: () => void;
 }
@@ -96,7 +96,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
   const servers = await Promise.all(hosts.map((host) => serve(host, join(directory, host.name))));
   const fakeOf = (node: string) => hosts.find((host) => host.node === node)!;
   const engines = {
-    hosts: (): Hosts => [hosts[0]!, ...hosts.slice(1)],
+    hosts: (): EngineHosts => [hosts[0]!, ...hosts.slice(1)],
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect(join(directory, name));
       await once(socket, 'connect');
@@ -130,7 +130,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     nodes: () => hosts.map(({ node }) => node),
     state: createMemoryState(),
     isEmpty,
-    projects: new Projects(client, lookup, isEmpty),
+    projects: new ProjectLocator(client, lookup, isEmpty),
     socketPath: join(directory, 'docker.sock'),
     close() {
       stopping.abort();

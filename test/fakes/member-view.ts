@@ -1,10 +1,10 @@
 /** A healthy host, its healthy member, and their cluster, as the plugin observes them. */
-import type { HostView, MemberView, ObservedCluster } from '../../src/cluster/members/observation.js';
+import type { ObservedHost, MemberView, ObservedCluster } from '../../src/cluster/members/observation.js';
 import type { MemberStatus } from '../../src/cluster/state/members.js';
 
 export const peerUrlOf = (node: string) => `https://${node}:23791`;
 
-export function viewHost(node: string, more: Partial<HostView> = {}): HostView {
+export function viewHost(node: string, more: Partial<ObservedHost> = {}): ObservedHost {
   return {
     node,
     name: node,

@@ -91,7 +91,7 @@ export class StartingEngine {
     const timeNano = `${String(Date.now())}000000`;
     const attributes = { container };
     const event = { type: 'volume', action: 'unmount', actorId, attributes, scope: 'local', timeNano };
-    this.plugin?.waiting.hear({ kind: 'event', event });
+    this.plugin?.waiting.onEvent({ kind: 'event', event });
   }
 
   async stop(name: string): Promise<void> {

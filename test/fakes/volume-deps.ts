@@ -73,7 +73,7 @@ export function volumeDeps(
     sensors: {
       watch: () => Promise.resolve(true),
       fingerprintOf: () => Promise.resolve(''),
-      lookAtHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
+      pollHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     inventory: emptyInventory,

@@ -15,7 +15,7 @@
 #include "waiting-room.h"
 
 /* A flood has more callers than the room has places. An unauthenticated caller may wait for 15 s, and then has 15 s for his login. */
-enum { FEW = 8, FLOOD = 1000, STAY_MS = 15100, MOST_ROUNDS = 10000 };
+enum { FEW = 8, FLOOD = 1000, STAY_MS = 15100, MAX_ROUNDS = 10000 };
 /* The room accepts no more than this without a pause. */
 enum { ACCEPTS_AT_ONCE = 512 };
 /* portal.c serves only the descriptors below 1024, so the callers use higher ones. */
@@ -60,7 +60,7 @@ int __wrap_timerfd_settime(int, int, const struct itimerspec *times, struct itim
 /* Reads as tgtd or etcd does. Returns false if there was nothing to read. */
 static int read_as_server(struct caller *caller)
 {
-    uint8_t received[MOST_BYTES];
+    uint8_t received[MAX_BYTES];
     const ssize_t count = read(caller->server_fd, received, sizeof received);
     if (count < 0 && errno == EAGAIN)
         return 0;
@@ -80,7 +80,7 @@ static int read_as_server(struct caller *caller)
 static void settle(void)
 {
     for (int round = 0, is_busy = 1; is_busy; round++) {
-        require(round < MOST_ROUNDS, "the server becomes idle");
+        require(round < MAX_ROUNDS, "the server becomes idle");
         is_busy = run_server();
         if (is_busy)
             continue;
@@ -121,7 +121,7 @@ static void make_unauthenticated_message(struct caller *caller)
     if (one_in(2))
         damage(caller->message, caller->length);
     if (one_in(2)) {
-        const size_t more = below(MOST_BYTES - caller->length);
+        const size_t more = below(MAX_BYTES - caller->length);
         fill(caller->message + caller->length, more);
         caller->length += more;
     }
@@ -160,12 +160,12 @@ static void act_unauthenticated(struct caller *caller)
         send_more(caller, 1 + below(3));
         run_server();
     }
-    send_more(caller, 1 + below(one_in(2) ? 64 : MOST_BYTES));
+    send_more(caller, 1 + below(one_in(2) ? 64 : MAX_BYTES));
 }
 
 static void check_and_hang_up(struct caller *caller, int is_flood)
 {
-    uint8_t received[MOST_BYTES];
+    uint8_t received[MAX_BYTES];
     ssize_t count;
     int has_answer = 0;
     while ((count = recv(caller->fd, received, sizeof received, 0)) > 0)

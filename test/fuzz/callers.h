@@ -5,12 +5,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { MOST_BYTES = 6000 };
+enum { MAX_BYTES = 6000 };
 
 struct caller {
     /* It can prove who it is. Every other caller is unauthenticated. */
     int is_member;
-    uint8_t message[MOST_BYTES];
+    uint8_t message[MAX_BYTES];
     size_t length;
     /* How much of the message the caller has sent, and how much the server has read. */
     size_t sent, arrived;

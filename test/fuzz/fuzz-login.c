@@ -7,7 +7,7 @@
 #include "fuzz.h"
 #include "login.h"
 
-enum { CONNECTION = 900, MOST_DATA = 4096, MOST_ROUNDS = 8 };
+enum { CONNECTION = 900, MAX_DATA = 4096, MAX_ROUNDS = 8 };
 /* The rounds of a login: method, algorithm, proofs, and parameters. */
 enum { PROOF_ROUND = 2, LAST_ROUND = 3, OPERATIONAL = 1 };
 
@@ -84,9 +84,9 @@ static void falsify(uint8_t *header)
 
 static int receive_data(const uint8_t *header)
 {
-    static const uint8_t data[MOST_DATA];
+    static const uint8_t data[MAX_DATA];
     size_t left = padded(data_length(header));
-    if (left > MOST_DATA)
+    if (left > MAX_DATA)
         return 0;
     while (left > 0) {
         const size_t piece = one_in(2) ? left : 1 + below(left);
@@ -124,7 +124,7 @@ void run_case(void)
     const int is_real = one_in(8);
     enum result result = GOES_ON;
     connect(CONNECTION, (const struct sockaddr *)&address, sizeof address);
-    for (int round = 0; result == GOES_ON && round < MOST_ROUNDS; round++)
+    for (int round = 0; result == GOES_ON && round < MAX_ROUNDS; round++)
         result = exchange(round, is_real);
     require((result == LOGGED_IN) == is_real, "the initiator logs in at the real target, and only there");
     reached(is_real ? "logged in" : "not logged in");

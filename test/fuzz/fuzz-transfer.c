@@ -13,7 +13,7 @@
 #include "fuzz.h"
 #include "transfer.h"
 
-enum { MOST_BYTES = 2 * WINDOW_BYTES + 3 * CHUNK_BYTES, MOST_PIECE_BYTES = 2 * CHUNK_BYTES };
+enum { MAX_BYTES = 2 * WINDOW_BYTES + 3 * CHUNK_BYTES, MAX_PIECE_BYTES = 2 * CHUNK_BYTES };
 
 static int directory;
 
@@ -52,10 +52,10 @@ static char *take_content(int file)
 /* Writes random bytes or zeros at a few places. */
 static void scribble(int file, off_t size)
 {
-    static uint8_t piece[MOST_PIECE_BYTES];
+    static uint8_t piece[MAX_PIECE_BYTES];
     for (size_t left = below(4); left > 0; left--) {
         const off_t start = below(size);
-        const size_t length = 1 + below(size - start < MOST_PIECE_BYTES ? size - start : MOST_PIECE_BYTES);
+        const size_t length = 1 + below(size - start < MAX_PIECE_BYTES ? size - start : MAX_PIECE_BYTES);
         if (one_in(4))
             memset(piece, 0, length);
         else
@@ -151,7 +151,7 @@ static int leaves_file(int stream, off_t size)
 
 void run_case(void)
 {
-    const off_t size = 1 + below(one_in(4) ? MOST_BYTES : 4 * CHUNK_BYTES);
+    const off_t size = 1 + below(one_in(4) ? MAX_BYTES : 4 * CHUNK_BYTES);
     const int source = memfd_create("source", 0), stream = memfd_create("stream", 0);
     remove_files();
     const int file = openat(directory, "disk.img", O_WRONLY | O_CREAT, 0600);

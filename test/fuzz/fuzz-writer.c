@@ -12,7 +12,7 @@
 #include "fuzz.h"
 #include "login.h"
 
-enum { FIRST = 900, SECOND = 901, MOST_DATA = 4 * HEADER_BYTES, DATA_IN = 0x25, ECHO_BYTES = 12, NOTE_BYTES = 64 };
+enum { FIRST = 900, SECOND = 901, MAX_DATA = 4 * HEADER_BYTES, DATA_IN = 0x25, ECHO_BYTES = 12, NOTE_BYTES = 64 };
 
 static const char challenge[] = "CHAP_C=0x";
 static const char nobody[] = "account\n";
@@ -66,8 +66,8 @@ static int send_pdu(int fd, uint8_t *header, const uint8_t *data, size_t length)
 /* Sends data that a peer has chosen: its last bytes imitate a header. */
 static int send_chosen_data(int fd, uint8_t *header)
 {
-    uint8_t data[MOST_DATA] = {0};
-    const size_t length = one_in(2) ? HEADER_BYTES * (1 + below(4)) : below(MOST_DATA);
+    uint8_t data[MAX_DATA] = {0};
+    const size_t length = one_in(2) ? HEADER_BYTES * (1 + below(4)) : below(MAX_DATA);
     fill(data, length);
     if (length >= HEADER_BYTES) {
         uint8_t *imitation = data + length - HEADER_BYTES;

@@ -8,14 +8,14 @@
 #include <unistd.h>
 #include "fuzz.h"
 
-enum { MOST_OUTCOMES = 16 };
+enum { MAX_OUTCOMES = 16 };
 
 struct outcome {
     const char *name;
     long count;
 };
 
-static struct outcome outcomes[MOST_OUTCOMES];
+static struct outcome outcomes[MAX_OUTCOMES];
 static uint64_t state;
 static long current_case;
 static int64_t clock_ns = 1000000000;

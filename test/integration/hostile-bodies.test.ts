@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import { createRouter } from '../../src/volumes/driver/router.js';
+import { createDriverRouter } from '../../src/volumes/driver/router.js';
 import { createVolumeDriver, type VolumeDriver } from '../../src/volumes/driver/server.js';
 import { parseOptions } from '../../src/config/volume-options/options.js';
 import { parseVolumeName } from '../../src/volumes/records/volume.js';
@@ -58,7 +58,7 @@ beforeAll(async () => {
   socketPath = join(folder, 'openebs.sock');
   driver = createVolumeDriver();
   driver.serve(
-    createRouter({
+    createDriverRouter({
       service,
       log: createLog('debug', { write: (line: string) => void logged.push(line) }),
     }),

@@ -10,7 +10,7 @@ import { type EtcdState, createEtcdState } from '../../src/cluster/state/etcd/et
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
 import { openRecordCache } from '../../src/cluster/state/record-cache.js';
-import { createRouter } from '../../src/volumes/driver/router.js';
+import { createDriverRouter } from '../../src/volumes/driver/router.js';
 import { createVolumeDriver } from '../../src/volumes/driver/server.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
@@ -77,7 +77,7 @@ describe('the driver of the plugin', () => {
       }),
     );
     const driver = createVolumeDriver();
-    driver.serve(createRouter({ service, log }));
+    driver.serve(createDriverRouter({ service, log }));
     await driver.listen(socketPath);
     closing.push(
       () => state.close(),

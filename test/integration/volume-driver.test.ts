@@ -8,7 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { AppError, type ErrorCode } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import { createRouter } from '../../src/volumes/driver/router.js';
+import { createDriverRouter } from '../../src/volumes/driver/router.js';
 import { createVolumeDriver, type VolumeDriver } from '../../src/volumes/driver/server.js';
 import type { VolumeService, VolumeView } from '../../src/volumes/requests/volume-service.js';
 
@@ -139,7 +139,7 @@ beforeEach(async () => {
   folder = await mkdtemp(path.join(tmpdir(), 'driver-'));
   socketPath = path.join(folder, 'openebs.sock');
   driver = createVolumeDriver();
-  driver.serve(createRouter({ service, log }));
+  driver.serve(createDriverRouter({ service, log }));
   await driver.listen(socketPath);
 });
 
@@ -345,7 +345,7 @@ describe('a call that fails', () => {
   it('is aborted and answered after its time limit', async () => {
     await driver.close();
     driver = createVolumeDriver();
-    driver.serve(createRouter({ service, log, requestTimeoutMs: 50 }));
+    driver.serve(createDriverRouter({ service, log, requestTimeoutMs: 50 }));
     await driver.listen(socketPath);
     overrides = { mount: () => new Promise(() => undefined) };
     expect(await ask('VolumeDriver.Mount', '{"Name":"db","ID":"i"}')).toEqual({

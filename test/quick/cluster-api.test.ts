@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { serveClusterApi } from '../../src/cluster/docker-api/server.js';
-import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
+import type { EngineHost, EngineHosts } from '../../src/cluster/engines/engines.js';
 import { createLog } from '../../src/log.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { exec, waitFor } from '../support/exec.js';
@@ -46,7 +46,7 @@ beforeAll(async () => {
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {
-    hosts: (): Hosts => [engineHosts[0]!, ...engineHosts.slice(1)],
+    hosts: (): EngineHosts => [engineHosts[0]!, ...engineHosts.slice(1)],
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect({ path: hosts[names.indexOf(name)]!.socket, allowHalfOpen: true });
       await once(socket, 'connect');

@@ -2,7 +2,7 @@
 import type { Inspected } from '../../src/docker/objects.js';
 import { splitPair } from '../../src/lib/text.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
-import { createInstance, keysOf, subjectOf } from '../../src/registrator/policies/policy.js';
+import { createInstance, keysOf, policySubjectOf } from '../../src/registrator/policies/policy.js';
 import { publishedContainer, routesOf } from '../../src/registrator/traefik/container-routes.js';
 import { mergeRoutes } from '../../src/registrator/traefik/document.js';
 import type { Version } from '../../src/registrator/traefik/versions.js';
@@ -93,7 +93,7 @@ export async function fileFor(
       ifTaken: () => 0,
     };
     for (const value of keysOf(
-      await policy.run(subjectOf('container', name, inspectionOf(container), node), remarks),
+      await policy.run(policySubjectOf('container', name, inspectionOf(container), node), remarks),
     ).values()) {
       const published = publishedContainer.parse(JSON.parse(value));
       const routes = routesOf(

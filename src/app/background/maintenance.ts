@@ -36,7 +36,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly upkeep: Upkeep;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
-  readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
+  readonly waiting: Pick<WaitingContainers, 'check' | 'onEvent' | 'problems'>;
   readonly pools: Pick<PoolService, 'maintain' | 'unmounted'>;
   readonly disks: Pick<DiskWatch, 'problem' | 'require'>;
   readonly repairs: Pick<RepairLog, 'all'>;

@@ -18,7 +18,7 @@ import { createMetrics } from '../../registrator/metrics.js';
 import { Heartbeat, type NodeDescription } from './heartbeat.js';
 import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../../cluster/state/keys.js';
-import { settingsOf } from '../../volumes/records/known-volumes.js';
+import { nodeSettingsOf } from '../../volumes/records/known-volumes.js';
 import type { LinkRecord } from '../../cluster/state/records.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
@@ -58,8 +58,8 @@ export interface ReporterDeps {
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
   readonly probeCluster: () => Promise<ClusterFacts>;
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
-  readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
-  readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
+  readonly upkeep: Pick<Upkeep, 'onEvent' | 'hasMounts'>;
+  readonly waiting: Pick<WaitingContainers, 'onEvent' | 'problems'>;
   readonly services: Services;
   /** Returns the problems of volumes on this host, by volume name. */
   readonly problems: () => Readonly<Record<string, string>>;
@@ -120,8 +120,8 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
   }, deps.services.metrics);
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
-    deps.upkeep.hear(item);
-    deps.waiting.hear(item);
+    deps.upkeep.onEvent(item);
+    deps.waiting.onEvent(item);
     deps.services.onDockerEvent(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });
@@ -232,7 +232,7 @@ async function describeNode(ctx: Ctx, deps: ReporterDeps): Promise<NodeDescripti
     pluginVersion: deps.version,
     pools: await readPools(paths),
     // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
-    labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(cache, identity.node).labels },
+    labels: { ...info.labels, ...config.nodeLabels, ...nodeSettingsOf(cache, identity.node).labels },
     facts: info.facts,
     link: deps.linkRecord,
   };

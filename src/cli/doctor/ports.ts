@@ -7,7 +7,7 @@ import { few } from '../../lib/text.js';
 import type { Engine } from '../clients.js';
 import { count } from '../output/table.js';
 import { type Check, fail, ok, skip, warn } from '../../lib/host-checks/check.js';
-import { namesIn, readText } from '../../lib/host-checks/system-files.js';
+import { readDirectoryOrEmpty, readFileOrEmpty } from '../../lib/host-checks/system-files.js';
 
 /** A TCP port on which a process listens. */
 export interface Listener {
@@ -133,22 +133,22 @@ export function parseSockets(text: string): ListeningSocket[] {
 function listenersOf(ours: ReadonlySet<string>): Listener[] {
   const owners = socketOwners();
   const sockets = ['/proc/self/net/tcp', '/proc/self/net/tcp6'].flatMap((file) =>
-    parseSockets(readText(file)),
+    parseSockets(readFileOrEmpty(file)),
   );
   return sockets.map(({ port, inode }) => {
     const pid = owners.get(inode) ?? 0;
     const process = `/proc/${String(pid)}`;
     // The name in `comm` is of no use: with newer versions of Node it is that of a thread.
     const command = basename(readLink(`${process}/exe`).replace(/ \(deleted\)$/, ''));
-    return { port, pid, command, isOurs: isInContainer(readText(`${process}/cgroup`), ours) };
+    return { port, pid, command, isOurs: isInContainer(readFileOrEmpty(`${process}/cgroup`), ours) };
   });
 }
 
 /** Maps the inode of each socket to the ID of a process that has it open. */
 function socketOwners(): ReadonlyMap<string, number> {
   const owners = new Map<string, number>();
-  for (const pid of namesIn('/proc').filter((name) => /^\d+$/.test(name)))
-    for (const fd of namesIn(`/proc/${pid}/fd`)) {
+  for (const pid of readDirectoryOrEmpty('/proc').filter((name) => /^\d+$/.test(name)))
+    for (const fd of readDirectoryOrEmpty(`/proc/${pid}/fd`)) {
       const inode = /^socket:\[(\d+)\]$/.exec(readLink(`/proc/${pid}/fd/${fd}`))?.[1];
       if (inode !== undefined) owners.set(inode, Number(pid));
     }

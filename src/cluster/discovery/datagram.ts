@@ -57,7 +57,7 @@ export function encode({ nonce, cluster, peer }: Datagram): Buffer {
 }
 
 /** Returns null if the datagram is neither a query nor a reply with a valid address. */
-export function decode(datagram: Buffer): Datagram | null {
+export function decodeDatagram(datagram: Buffer): Datagram | null {
   const isOurs = datagram.length === DATAGRAM_BYTES && datagram.subarray(0, MAGIC.length).equals(MAGIC);
   const type = isOurs ? datagram.readUInt8(5) : 0;
   const query = { nonce: datagram.subarray(6, 22), cluster: datagram.subarray(22, 38) };

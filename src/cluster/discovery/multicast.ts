@@ -10,7 +10,7 @@ import { sleep } from '../../lib/sleep.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { findLimits, formatAddress, isPort, type Search } from './discovery.js';
 import type { Address } from '../link/link.js';
-import { NONCE_BYTES, clusterDigest, encode, decode } from './datagram.js';
+import { NONCE_BYTES, clusterDigest, encode, decodeDatagram } from './datagram.js';
 
 /**
  * The multicast group of the plugin. All hosts answer here. The address is in the range for private use within a site (RFC
@@ -41,7 +41,7 @@ async function search(ctx: Ctx, { group, port, fingerprint }: MulticastOptions):
   const nonce = randomBytes(NONCE_BYTES);
   const query = encode({ nonce, cluster: clusterDigest(fingerprint) });
   const receive = (datagram: Buffer) => {
-    const { peer, nonce: answered } = decode(datagram) ?? {};
+    const { peer, nonce: answered } = decodeDatagram(datagram) ?? {};
     // The limit protects memory: a malicious host could send replies during the whole search.
     if (peer && answered?.equals(nonce) && found.size < findLimits.peers)
       found.set(formatAddress(peer), peer);
@@ -205,7 +205,7 @@ function answer(
   datagram: Buffer,
   { address, port }: RemoteInfo,
 ): void {
-  const query = decode(datagram);
+  const query = decodeDatagram(datagram);
   if (!query || query.peer || !query.cluster.equals(clusterDigest(options.fingerprint()))) return;
   if (!isPort(port) || !neighboursOn(ownNetworks())(address)) return;
   // A lost answer does no harm: the other host repeats its query.

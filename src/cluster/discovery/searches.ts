@@ -109,11 +109,11 @@ export function createExternalSearch(options: ExternalOptions): Search {
     name: `unix:${path}`,
     remedy: 'check the program that listens on this socket',
     find: async (ctx) => {
-      const said = await plugin.call(ctx, '/Discovery.Find', {
+      const response = await plugin.call(ctx, '/Discovery.Find', {
         Cluster: fingerprint,
         Limit: findLimits.peers,
       });
-      const parsed = answer.safeParse(said);
+      const parsed = answer.safeParse(response);
       if (parsed.success)
         return parsed.data.Peers.map(({ Host, Port }) => ({ host: Host, port: Port ?? defaultPort }));
       const [issue] = parsed.error.issues;

@@ -1,7 +1,7 @@
 /** Answers the requests that concern several hosts, and those whose container is not in the path. */
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { statusOf } from '../engines/docker-client.js';
+import { httpStatusFor } from '../engines/docker-client.js';
 import type { Ctx } from '../../context.js';
 import { parseContainerSpec } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
@@ -83,7 +83,7 @@ export async function answerRequest(
     if (!incoming.readableEnded) await once(incoming.resume(), 'end').catch(() => undefined);
     const error = AppError.from(reason);
     if (response.headersSent) response.destroy();
-    else response.writeHead(statusOf(error), json).end(JSON.stringify({ message: error.message }));
+    else response.writeHead(httpStatusFor(error), json).end(JSON.stringify({ message: error.message }));
   }
 }
 

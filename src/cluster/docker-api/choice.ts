@@ -1,7 +1,7 @@
 import type { EngineHost } from '../engines/engines.js';
 
 /** The host for a new container, with the reason. */
-export interface Choice {
+export interface HostChoice {
   readonly host: EngineHost;
   /** For users: a sentence without its beginning. */
   readonly why: string;

@@ -50,7 +50,7 @@ export async function forecastFor(
       if (!found) return UNKNOWN;
       texts.push(found.content);
     }
-    return readComposeFiles(project, texts);
+    return forecastFromComposeFiles(project, texts);
   } catch (reason) {
     // For example, Compose runs on a laptop. The error of a parser could quote a password from the file.
     ctx.log.debug({ project: project.name, cause: (reason as Error).name }, 'cannot read the Compose files');
@@ -71,7 +71,7 @@ interface YamlDocument {
 }
 
 /** Merges the texts of a project's Compose files, and returns what its services will need. Later files override earlier ones. */
-export function readComposeFiles(project: Project, texts: readonly string[]): Forecast {
+export function forecastFromComposeFiles(project: Project, texts: readonly string[]): Forecast {
   // Loaded here, because most hosts never need it, and it takes memory.
   const yaml = createRequire(import.meta.url)('yaml') as Yaml;
   const documents = texts.map((text) => yaml.parseDocument(text, { merge: true }));
@@ -129,13 +129,13 @@ interface ReadProject extends Project {
 const isLiteral = (text: string) => !/^~|\$/.test(text);
 
 /** Not `openebs.affinity`: it can name a container of the project that does not exist yet. */
-const FORESEEN_LABELS = ['openebs.node', 'openebs.constraint', 'openebs.strategy'];
+const FORECAST_LABELS = ['openebs.node', 'openebs.constraint', 'openebs.strategy'];
 
 function forecastOf(project: ReadProject, name: string, service: JsonObject): Forecast {
   const sources = sourcesOf(project, service);
   const networks = externalNetworksOf(project, service);
   const labels = Object.entries(asObject(service['labels']))
-    .filter(([label]) => FORESEEN_LABELS.includes(label))
+    .filter(([label]) => FORECAST_LABELS.includes(label))
     .map(([label, value]) => [label, String(value)] as const);
   const { devices: reserved } = asObject(asObject(asObject(service['deploy'])['resources'])['reservations']);
   const spec: ContainerSpec = {

@@ -6,8 +6,8 @@ import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
 import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
-import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
-import { type Lookup, type Place, placeholderId } from './lookup.js';
+import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
+import { type Lookup, type ObjectLocation, placeholderId } from './lookup.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
 
 /** What is needed to list the containers of all hosts. */
@@ -37,7 +37,7 @@ export async function listContainers(
   const listed = listedIn(answers);
   for (const { host, object } of listed) lookup.remember(asText(object['Id']), host);
   const all = listed.filter(({ object }) => !isOwnContainer(object));
-  const shownName = namesOf(all, containerName);
+  const shownName = displayNames(all, containerName);
   const selected = await select(ctx, client, all, { ...period, limit: limitIn(query) });
   // Programs ask for details of each container that they get.
   const isForPeople = isDockerCommand(request) && !query.has('filters');
@@ -116,7 +116,7 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Pr
 }
 
 /** In seconds, with the fraction that a list lacks. NaN if there is no such container. */
-async function creationTime(ctx: Ctx, client: EngineClient, { host, name }: Place): Promise<number> {
+async function creationTime(ctx: Ctx, client: EngineClient, { host, name }: ObjectLocation): Promise<number> {
   const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
   const created = asText(asObject(parseJson((await client.ask(ctx, host, request)).text))['Created']);
   const [fraction = ''] = /\.\d+/.exec(created) ?? [];

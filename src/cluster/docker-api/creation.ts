@@ -9,8 +9,8 @@ import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js'
 import { parseContainerSpec, projectOf } from '../../docker/container-spec.js';
 import type { FormerContainers } from './former-containers.js';
 import { withoutHosts } from './host-suffixes.js';
-import type { Brought, Images } from './images.js';
-import { chooseHost, type NewContainer, type PlacementDeps } from './placement.js';
+import type { ResolvedImage, Images } from './images.js';
+import { chooseContainerHost, type NewContainer, type PlacementDeps } from './placement.js';
 import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
 import { creatorOf } from './volumes.js';
 
@@ -89,7 +89,7 @@ async function createContainer(
   { name, spec, body }: Creation,
 ): Promise<HttpAnswer> {
   const { client, images, lookup } = deps;
-  const { host, keepsName = false } = await chooseHost(ctx, deps, {
+  const { host, keepsName = false } = await chooseContainerHost(ctx, deps, {
     name,
     spec,
     isByCompose: isCompose(request),
@@ -117,7 +117,7 @@ async function createContainer(
 const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
 
 /** If the container gets another image than Compose expects, Compose must know: otherwise it would skip a later rollback. */
-function withImage(spec: JsonObject, { kept, name }: Brought): JsonObject {
+function withImage(spec: JsonObject, { kept, name }: ResolvedImage): JsonObject {
   const labels = asObject(spec['Labels']);
   const label = IMAGE_LABELS.find((one) => one in labels);
   if (!kept || label === undefined) return { ...spec, Image: name };

@@ -1,7 +1,7 @@
 /** Sends this plugin's own requests to the Docker engines of the cluster. */
 import { type IncomingMessage, request as send } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import type { EngineHost, Engines, Hosts } from '../engines/engines.js';
+import type { EngineHost, Engines, EngineHosts } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { EngineAgent, isConnectionReset, openEngine } from '../../docker/engine-call.js';
 import { HttpDockerClient } from '../../docker/http-client.js';
@@ -37,14 +37,14 @@ export interface EngineAnswer extends HttpAnswer {
 }
 
 /** What the hosts of the cluster have answered. */
-export interface Answers {
+export interface HostAnswers {
   readonly found: readonly EngineAnswer[];
   /** Hosts that did not answer, and a sentence that says why. */
   readonly missing: readonly { readonly host: EngineHost; readonly reason: string }[];
 }
 
 /** Counts a host whose engine reports an error of its own as missing: that answer does not say that it has nothing. */
-export function withoutErrors({ found, missing }: Answers): Answers {
+export function withoutErrors({ found, missing }: HostAnswers): HostAnswers {
   const failed = found
     .filter(({ status }) => status >= 500)
     .map(({ host, text }) => ({ host, reason: `the engine of host ${host.name} failed: ${text.trim()}` }));
@@ -120,7 +120,7 @@ export class EngineClient {
     this.#busyMs = deps.busyMs ?? BACKLOG_WAIT_MS;
   }
 
-  hosts(): Hosts {
+  hosts(): EngineHosts {
     return this.#deps.engines.hosts();
   }
 
@@ -165,7 +165,7 @@ export class EngineClient {
     ctx: Ctx,
     request: EngineRequest | ((host: EngineHost) => EngineRequest),
     { hosts = this.hosts(), waitsIfBusy = false }: Asking = {},
-  ): Promise<Answers> {
+  ): Promise<HostAnswers> {
     const requestFor = typeof request === 'function' ? request : () => request;
     // `docker ps --size` reads all files of each container.
     const hasSizes = /[?&]size=(1|true)/.test(requestFor(this.own()).path);

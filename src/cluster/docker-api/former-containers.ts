@@ -19,7 +19,7 @@ import { pathsOf, placementLabelsOf, serviceOf, volumesOf } from '../../docker/c
 import { containerShape, type ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
 import { type Listed, listedIn } from './listed.js';
-import type { Place } from './lookup.js';
+import type { ObjectLocation } from './lookup.js';
 
 /** What is needed to remember the hosts of former containers. */
 export interface FormerDeps {
@@ -81,7 +81,7 @@ export class FormerContainers {
    * Call it before the container can lose its name. Returns what it was created with; null if it does not exist.
    * @throws if its host does not answer
    */
-  async note(ctx: Ctx, { host, name }: Place): Promise<ContainerSpec | null> {
+  async note(ctx: Ctx, { host, name }: ObjectLocation): Promise<ContainerSpec | null> {
     const container = await this.#inspect(ctx, host, `/containers/${encodeURIComponent(name)}/json`);
     if (container === null) return null;
     await this.#remember(ctx, await this.#notesOf(ctx, host, container));
@@ -178,7 +178,7 @@ export class FormerContainers {
   }
 
   /** True if a container that exists, or its original, had this name on this host. */
-  async hadName(ctx: Ctx, { host, name }: Place, spec: ContainerSpec): Promise<boolean> {
+  async hadName(ctx: Ctx, { host, name }: ObjectLocation, spec: ContainerSpec): Promise<boolean> {
     const successors = { name, project: '', specs: [spec], forecast: NO_FORECAST };
     const former = await this.#findNoted(ctx, successors, await this.#readShared(ctx, keyOf(successors)));
     return former?.getsNameBack === true && former.host.node === host.node;

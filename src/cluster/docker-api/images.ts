@@ -13,7 +13,7 @@ import { RecentMap } from '../../lib/recent-map.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
 import { withFilters } from './filters.js';
-import { architectureOf, type Copy, copyImage } from './image-copy.js';
+import { architectureOf, type ImageCopy, copyImage } from './image-copy.js';
 import { listedIn } from './listed.js';
 import type { ApiRequest } from './request.js';
 
@@ -27,7 +27,7 @@ const OFFERED_MS = 5000;
 /** The events with which a host gets an image. */
 const ADDING_ACTIONS = ['load', 'pull', 'tag'];
 
-interface Offer extends Copy {
+interface Offer extends ImageCopy {
   /** By the monotonic clock. */
   readonly until: number;
 }
@@ -51,7 +51,7 @@ interface EventSearch {
 }
 
 /** The image of a new container. */
-export interface Brought {
+export interface ResolvedImage {
   /** How the host of the container calls it. */
   readonly name: string;
   /** That host keeps its own image, because the one of this host may be older, or cannot run there. */
@@ -80,7 +80,7 @@ export class Images {
    * @param showsProgress true for the command `docker`: it answers a missing image with a pull, and shows the progress of that
    * @throws `not_found` to tell it that
    */
-  async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<Brought> {
+  async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<ResolvedImage> {
     const having = await this.#hostsWith(ctx, name, to);
     const first = sourceAmong(having, to);
     if (first === null) return { name };
@@ -218,7 +218,7 @@ export class Images {
     response.end();
   }
 
-  async #copyWithProgress(copy: Copy, write: (line: object) => void): Promise<void> {
+  async #copyWithProgress(copy: ImageCopy, write: (line: object) => void): Promise<void> {
     const { image: id, from, to } = copy;
     const { text } = await this.#client.ask(this.#ctx, from, inspectionOf(id));
     const total = Number(asObject(parseJson(text))['Size'] ?? 0);
@@ -235,7 +235,7 @@ export class Images {
   }
 
   /** Several callers share one copy. */
-  copy(copy: Copy, onBytes: (bytes: number) => void = () => undefined): Promise<void> {
+  copy(copy: ImageCopy, onBytes: (bytes: number) => void = () => undefined): Promise<void> {
     const key = keyOf(copy);
     const copying =
       this.#copying.get(key) ?? this.#copy(copy, onBytes).finally(() => this.#copying.delete(key));
@@ -243,7 +243,7 @@ export class Images {
     return copying;
   }
 
-  async #copy(copy: Copy, onBytes: (bytes: number) => void): Promise<void> {
+  async #copy(copy: ImageCopy, onBytes: (bytes: number) => void): Promise<void> {
     const { image, from, to } = copy;
     this.#ctx.log.info(
       { image, from: from.name, to: to.name },
@@ -265,7 +265,7 @@ function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
   return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
 }
 
-function keep(name: string, { host, image }: Source, reason: string): Brought {
+function keep(name: string, { host, image }: Source, reason: string): ResolvedImage {
   const warning = `the container gets the image ${name} of host ${host.name}, because ${reason}`;
   return { name, kept: { id: image.Id, warning } };
 }
@@ -286,7 +286,7 @@ function otherArchitecture(name: string, { source, to }: Way, architecture: stri
 
 const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });
 
-const keyOf = ({ image, to }: Copy) => `${image} ${to.node}`;
+const keyOf = ({ image, to }: ImageCopy) => `${image} ${to.node}`;
 
 const createdAt = ({ image }: Source) => builtAt(image);
 

@@ -5,7 +5,7 @@
 import type { EngineHost } from '../engines/engines.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, type JsonObject, parseJson } from '../../lib/json.js';
-import type { Answers } from './engine-client.js';
+import type { HostAnswers } from './engine-client.js';
 
 /** An object in the list of a host. */
 export interface Listed {
@@ -17,7 +17,7 @@ export interface Listed {
  * Joins the lists that the hosts have answered, each object with its host.
  * @param field has the list; null: the answer is the list
  */
-export function listedIn({ found }: Pick<Answers, 'found'>, field: string | null = null): Listed[] {
+export function listedIn({ found }: Pick<HostAnswers, 'found'>, field: string | null = null): Listed[] {
   return found.flatMap(({ host, text }) => {
     const body = parseJson(text);
     const list = field === null ? body : asObject(body)[field];
@@ -26,12 +26,12 @@ export function listedIn({ found }: Pick<Answers, 'found'>, field: string | null
 }
 
 /** The answer for the client if no engine has a list, for example because a filter is wrong. */
-export function refusalIn({ found }: Answers): HttpAnswer | undefined {
+export function refusalIn({ found }: HostAnswers): HttpAnswer | undefined {
   return found.some(({ status }) => status === 200) ? undefined : found[0];
 }
 
 /** The hosts whose objects are not in the list: they did not answer, or with an error. */
-export function missingIn({ found, missing }: Answers): Answers['missing'] {
+export function missingIn({ found, missing }: HostAnswers): HostAnswers['missing'] {
   const failed = found.filter(({ status }) => status !== 200);
   return [
     ...missing,
@@ -40,7 +40,7 @@ export function missingIn({ found, missing }: Answers): Answers['missing'] {
 }
 
 /** Returns the name to show for each object. */
-export function namesOf(all: readonly Listed[], nameOf: (object: JsonObject) => string) {
+export function displayNames(all: readonly Listed[], nameOf: (object: JsonObject) => string) {
   const byName = Map.groupBy(all, ({ object }) => nameOf(object));
   return ({ host, object }: Listed): string => {
     const name = nameOf(object);

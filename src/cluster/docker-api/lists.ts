@@ -4,10 +4,10 @@ import { MISSING_HOSTS } from '../../lib/engine-api.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { type ContainerListDeps, listContainers } from './container-list.js';
-import type { Answers } from './engine-client.js';
-import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
+import type { HostAnswers } from './engine-client.js';
+import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
-import { listVolumes, type VolumesDeps } from './volumes.js';
+import { listClusterVolumes, type VolumesDeps } from './volumes.js';
 
 /** Answers a request for the containers, volumes or networks of all hosts, or for `docker info`. */
 export async function answerList(
@@ -17,7 +17,7 @@ export async function answerList(
 ): Promise<HttpAnswer> {
   const { collection, query, version } = request;
   if (collection === 'containers') return listContainers(ctx, deps, request);
-  if (collection === 'volumes') return listVolumes(ctx, deps, request);
+  if (collection === 'volumes') return listClusterVolumes(ctx, deps, request);
   const answers = await deps.client.askAll(ctx, { path: `/${collection}?${query.toString()}`, version });
   return (
     refusalIn(answers) ?? answerWith(collection === 'info' ? addUp(answers) : listNetworks(answers, request))
@@ -31,7 +31,7 @@ function firstOfEach(all: readonly Listed[], field: string): Listed[] {
 /** Networks that every engine has. */
 const BUILT_IN = ['bridge', 'host', 'none'];
 
-function listNetworks(answers: Answers, request: ApiRequest): unknown {
+function listNetworks(answers: HostAnswers, request: ApiRequest): unknown {
   const all = listedIn(answers).filter(
     ({ host, object }) => host.peer === null || !BUILT_IN.includes(asText(object['Name'])),
   );
@@ -39,14 +39,14 @@ function listNetworks(answers: Answers, request: ApiRequest): unknown {
   const different = firstOfEach(all, 'Id');
   // Compose looks for external networks by their names.
   if (!isDockerCommand(request)) return firstOfEach(different, 'Name').map(({ object }) => object);
-  const shownName = namesOf(different, ({ Name }) => asText(Name));
+  const shownName = displayNames(different, ({ Name }) => asText(Name));
   return different.map((one) => ({ ...one.object, Name: shownName(one) }));
 }
 
 const SUMS = ['Containers', 'ContainersRunning', 'ContainersPaused', 'ContainersStopped', 'NCPU', 'MemTotal'];
 
 /** All other facts are those of this host: builds and images are here. */
-function addUp(answers: Answers): unknown {
+function addUp(answers: HostAnswers): unknown {
   const all = answers.found
     .filter(({ status }) => status === 200)
     .map(({ text }) => asObject(parseJson(text)));

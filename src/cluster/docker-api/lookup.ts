@@ -16,7 +16,7 @@ export interface LookupDeps {
 }
 
 /** The object whose host is to be found. */
-export interface Search {
+export interface ObjectQuery {
   /** `containers`, `exec`, `networks` or `volumes`. */
   readonly collection: string;
   /** ID or name; `web@node-2` is that of one host. */
@@ -28,7 +28,7 @@ export interface Search {
 }
 
 /** A host and the name that the object has there. */
-export interface Place {
+export interface ObjectLocation {
   readonly host: EngineHost;
   readonly name: string;
 }
@@ -88,7 +88,7 @@ export class Lookup {
    * If no host has the object, the place is this host: its engine then gives the usual answer.
    * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is
    */
-  async find(ctx: Ctx, search: Search): Promise<Place> {
+  async find(ctx: Ctx, search: ObjectQuery): Promise<ObjectLocation> {
     const { client } = this.#deps;
     const { collection, reference } = search;
     const known = this.#withHost(reference) ?? this.#remembered(reference);
@@ -106,14 +106,14 @@ export class Lookup {
     return { host: best.host, name: reference };
   }
 
-  #remembered(id: string): Place | null {
+  #remembered(id: string): ObjectLocation | null {
     const node = this.#known.get(id);
     const host = this.#deps.client.hosts().find((one) => one.node === node);
     return host ? { host, name: id } : null;
   }
 
   /** All hosts that have an object with this name. */
-  async hostsWith(ctx: Ctx, search: Search): Promise<readonly EngineHost[]> {
+  async hostsWith(ctx: Ctx, search: ObjectQuery): Promise<readonly EngineHost[]> {
     const named = this.#withHost(search.reference);
     if (named) return [named.host];
     const matches = await this.#search(ctx, search);
@@ -124,7 +124,7 @@ export class Lookup {
   }
 
   /** The best matches, that of this host first. */
-  async #search(ctx: Ctx, search: Search): Promise<readonly Match[]> {
+  async #search(ctx: Ctx, search: ObjectQuery): Promise<readonly Match[]> {
     const { client } = this.#deps;
     const { collection, reference, version = '' } = search;
     const path = pathOf(search);
@@ -139,7 +139,7 @@ export class Lookup {
   }
 
   /** @throws `unavailable` if a host that does not answer could change the result */
-  async #searchOthers(ctx: Ctx, search: Search, own: Match | null): Promise<readonly Match[]> {
+  async #searchOthers(ctx: Ctx, search: ObjectQuery, own: Match | null): Promise<readonly Match[]> {
     const prompt = await this.#askOthers(ctx, search, own, false);
     if (prompt.needed.length === 0) return prompt.matches;
     // The host may only be busy, for example with the other containers of the same project.
@@ -149,7 +149,12 @@ export class Lookup {
     return matches;
   }
 
-  async #askOthers(ctx: Ctx, search: Search, own: Match | null, waitsIfBusy: boolean): Promise<Findings> {
+  async #askOthers(
+    ctx: Ctx,
+    search: ObjectQuery,
+    own: Match | null,
+    waitsIfBusy: boolean,
+  ): Promise<Findings> {
     const { client } = this.#deps;
     const { collection, reference, version = '', isRemoval = false } = search;
     const hosts = client.hosts().filter(({ peer }) => peer !== null);
@@ -187,7 +192,7 @@ export class Lookup {
   }
 
   /** Reads `web@node-2`. */
-  #withHost(reference: string): Place | null {
+  #withHost(reference: string): ObjectLocation | null {
     const at = reference.lastIndexOf('@');
     // `@node-2` stands for a host that does not answer.
     if (at <= 0) return null;
@@ -209,7 +214,11 @@ export class Lookup {
   }
 
   /** A container or local volume that the host had when it was last seen. */
-  async #matchLastSeen(ctx: Ctx, host: EngineHost, { collection, reference }: Search): Promise<Match | null> {
+  async #matchLastSeen(
+    ctx: Ctx,
+    host: EngineHost,
+    { collection, reference }: ObjectQuery,
+  ): Promise<Match | null> {
     // If etcd does not answer, only the answers of the engines count.
     const seen = await this.lastSeen(ctx, host).catch(() => NOTHING);
     const objects = {
@@ -249,11 +258,11 @@ export class Lookup {
 }
 
 /** True if the answers of further hosts would not change the result. */
-function isClear(matches: readonly Match[], { isRemoval = false }: Search): boolean {
+function isClear(matches: readonly Match[], { isRemoval = false }: ObjectQuery): boolean {
   return matches.some(({ rank }) => rank === FULL_ID) || (matches.length > 0 && !isRemoval);
 }
 
-function pathOf({ collection, reference }: Search): string {
+function pathOf({ collection, reference }: ObjectQuery): string {
   const isJson = collection === 'containers' || collection === 'exec';
   return `/${collection}/${encodeURIComponent(reference)}${isJson ? '/json' : ''}`;
 }
@@ -270,7 +279,7 @@ function matchOf(
 }
 
 /** Each host has a network `bridge`. To look at a volume does no harm, and Compose does so before it creates one. */
-function canBeAny({ isShared = false }: Match, { collection, isRemoval = false }: Search): boolean {
+function canBeAny({ isShared = false }: Match, { collection, isRemoval = false }: ObjectQuery): boolean {
   return isShared || (!isRemoval && (collection === 'networks' || collection === 'volumes'));
 }
 

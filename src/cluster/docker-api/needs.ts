@@ -14,16 +14,16 @@ import type { ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
 import type { HostFiles } from './host-files.js';
 import type { Lookup } from './lookup.js';
-import type { Projects } from './projects.js';
+import type { ProjectLocator } from './projects.js';
 
-const LOOK_MS = 10_000;
+const FILE_CHECK_TIMEOUT_MS = 10_000;
 
 /** What is needed to find out which hosts have what a container uses. */
 export interface NeedsDeps {
   readonly client: EngineClient;
   readonly files: Pick<HostFiles, 'kindOf' | 'read'>;
   readonly lookup: Lookup;
-  readonly projects: Projects;
+  readonly projects: ProjectLocator;
   /** The node that stores the data of one of our volumes; null: there is no such volume. */
   readonly storedOn: (volume: string) => string | null;
 }
@@ -93,7 +93,7 @@ async function hostsInstead(ctx: Ctx, { client, files }: NeedsDeps, path: string
   const others = client.hosts().filter((host) => host.peer !== null && !client.isUnavailable(host));
   if (others.length === 0 || (await files.kindOf(ctx, client.own(), path)) !== 'missing') return [];
   const having = others.map(async (host) => {
-    const kind = await files.kindOf(withDeadline(ctx, LOOK_MS), host, path).catch(() => {
+    const kind = await files.kindOf(withDeadline(ctx, FILE_CHECK_TIMEOUT_MS), host, path).catch(() => {
       if (client.isUnavailable(host)) return 'unknown';
       throw new AppError(
         'unavailable',

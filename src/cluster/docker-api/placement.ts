@@ -8,7 +8,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import type { Placement } from '../../lib/placement.js';
-import type { Needs } from '../scheduler/scheduler.js';
+import type { ResourceNeeds } from '../scheduler/scheduler.js';
 import type { ContainerRanking } from '../scheduler/scheduler.js';
 import { type Forecast, forecastFor, NO_FORECAST } from './compose-files.js';
 import { isOneOff, placementOf, projectOf, resourcesOf, volumesOf } from '../../docker/container-spec.js';
@@ -17,7 +17,7 @@ import type { EngineClient } from './engine-client.js';
 import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
 import { ambiguousError } from './lookup.js';
 import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
-import type { Choice } from './choice.js';
+import type { HostChoice } from './choice.js';
 
 /** What is needed to choose the host of a container. */
 export interface PlacementDeps extends NeedsDeps {
@@ -31,7 +31,7 @@ export async function explainHost(
   deps: PlacementDeps,
   name: string,
   spec: ContainerSpec,
-): Promise<Choice> {
+): Promise<HostChoice> {
   const project = projectOf(spec);
   const wanted = { name, project, specs: [spec], forecast: NO_FORECAST };
   const host = project === '' ? null : await deps.projects.find(ctx, project);
@@ -51,7 +51,11 @@ export interface NewContainer {
  * Chooses the host of a new container. Also moves the new networks and volumes of a new project to that host, or removes
  * them if no host can run the project.
  */
-export async function chooseHost(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Choice> {
+export async function chooseContainerHost(
+  ctx: Ctx,
+  deps: PlacementDeps,
+  container: NewContainer,
+): Promise<HostChoice> {
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
   const alone = { name, project: '', specs: [spec], forecast: NO_FORECAST };
@@ -117,7 +121,7 @@ async function choose(
   deps: PlacementDeps,
   wanted: Successors,
   ofProject: Need | null,
-): Promise<Choice> {
+): Promise<HostChoice> {
   const options = await findOptions(ctx, deps, wanted, ofProject);
   const { elsewhere, former, given, specs } = options;
   const choice =
@@ -222,7 +226,11 @@ function formerNeed(
  * Chooses a host by the placement labels of all containers. Null if no container has such labels.
  * @throws `unavailable` if no host meets those of all
  */
-async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options): Promise<Choice | null> {
+async function chooseByAllLabels(
+  ctx: Ctx,
+  deps: PlacementDeps,
+  options: Options,
+): Promise<HostChoice | null> {
   const labeled = options.specs.flatMap((spec) => {
     const placement = placementOf(spec);
     // A container is replaced while the old one still has its port and its memory.
@@ -243,7 +251,7 @@ async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options
   return choice;
 }
 
-function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }: Options): Choice {
+function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }: Options): HostChoice {
   const [host] = possible;
   const why = needs[0]?.why ?? 'this host, because nothing demands another one';
   if (prefersThisHost(needs, forecast)) return { host, why };
@@ -282,7 +290,7 @@ function findData(
   { client, storedOn }: PlacementDeps,
   specs: readonly ContainerSpec[],
   possible: readonly EngineHost[],
-): Choice | null {
+): HostChoice | null {
   for (const volume of specs.flatMap(volumesOf)) {
     const host = possible.find(({ node }) => node === storedOn(volume));
     if (host && !client.isUnavailable(host)) return { host, why: `the data of volume ${volume} is there` };
@@ -319,7 +327,7 @@ interface Labeled extends Pick<Successors, 'forecast'> {
   readonly isInProject: boolean;
   readonly name: string;
   readonly placement: Placement;
-  readonly resources: Needs;
+  readonly resources: ResourceNeeds;
   readonly possible: readonly EngineHost[];
   readonly needs: readonly Need[];
 }
@@ -328,7 +336,7 @@ async function chooseByLabels(
   ctx: Ctx,
   { client, scheduling }: PlacementDeps,
   { forecast, name, placement, resources, possible, needs, isInProject }: Labeled,
-): Promise<Choice> {
+): Promise<HostChoice> {
   const container = { name, ...placement, needs: resources };
   const ranked = await scheduling.rankForContainer(ctx, container, await usedPorts(ctx, client));
   const preferred = prefersThisHost(needs, forecast)

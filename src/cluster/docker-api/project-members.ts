@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { composeProjectOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import {
-  type Answers,
+  type HostAnswers,
   type EngineAnswer,
   type EngineClient,
   ANSWER_TIMEOUT_MS,
@@ -12,7 +12,7 @@ import {
 } from './engine-client.js';
 
 /** The hosts with containers of a project, and those that did not answer. */
-export interface Members extends Pick<Answers, 'missing'> {
+export interface ProjectMembers extends Pick<HostAnswers, 'missing'> {
   readonly found: readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 }
 
@@ -25,7 +25,7 @@ export async function findMembers(
   client: EngineClient,
   project: string,
   waitsIfBusy: boolean,
-): Promise<Members> {
+): Promise<ProjectMembers> {
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const path = `/containers/json?all=1&filters=${filters}`;
   const { found, missing } = withoutErrors(await client.askAll(ctx, { path, version: '' }, { waitsIfBusy }));

@@ -8,8 +8,8 @@ import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
-import type { Choice } from './choice.js';
-import { type Answers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
+import type { HostChoice } from './choice.js';
+import { type HostAnswers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
@@ -37,7 +37,7 @@ interface Finding {
 interface Choosing {
   /** Of the containers that are being created. */
   readonly specs: Set<ContainerSpec>;
-  readonly choice: Promise<Choice>;
+  readonly choice: Promise<HostChoice>;
   /** When it began, by the monotonic clock. */
   readonly at: number;
 }
@@ -45,7 +45,7 @@ interface Choosing {
 /** Whether a directory of this host has no entries. Rejects if it cannot be read. */
 export type IsEmpty = (directory: string) => Promise<boolean>;
 
-type Choose = (specs: readonly ContainerSpec[]) => Promise<Choice>;
+type Choose = (specs: readonly ContainerSpec[]) => Promise<HostChoice>;
 
 const TOGETHER_MS = 200;
 const CHECKED_MS = 3000;
@@ -54,7 +54,7 @@ const REMOVAL_MS = 60_000;
 const NEW_MS = 600_000;
 
 /** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
-export class Projects {
+export class ProjectLocator {
   readonly #client: EngineClient;
   readonly #lookup: Lookup;
   readonly #isEmpty: IsEmpty;
@@ -119,7 +119,7 @@ export class Projects {
    * An uncertainty, if the last report of one of these hosts has the project.
    * @throws `unavailable` if that host is
    */
-  async #findInReports(ctx: Ctx, project: string, missing: Answers['missing']): Promise<Finding | null> {
+  async #findInReports(ctx: Ctx, project: string, missing: HostAnswers['missing']): Promise<Finding | null> {
     for (const { host, reason } of missing) {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
@@ -134,7 +134,7 @@ export class Projects {
    * Collects the containers that Compose creates at the same time, and chooses one host for them and for those that follow. Call
    * `finish` when the container exists or has failed.
    */
-  async chooseOnce(project: string, spec: ContainerSpec, choose: Choose): Promise<Choice> {
+  async chooseOnce(project: string, spec: ContainerSpec, choose: Choose): Promise<HostChoice> {
     let choosing = this.#choices.get(project);
     if (!choosing) {
       const specs = new Set<ContainerSpec>();

@@ -129,7 +129,7 @@ interface FirstRequest {
 }
 
 /** Reads a connection until its first request begins to send a body. Returns null if the client sends none. */
-export async function readHead(client: Duplex): Promise<FirstRequest | null> {
+export async function readRequestHead(client: Duplex): Promise<FirstRequest | null> {
   let received = Buffer.alloc(0);
   for await (const chunk of client.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
     received = Buffer.concat([received, chunk]);

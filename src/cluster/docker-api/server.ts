@@ -12,9 +12,9 @@ import { EngineClient, type EngineClientDeps } from './engine-client.js';
 import { FormerContainers, type FormerDeps } from './former-containers.js';
 import { HostFiles } from './host-files.js';
 import { Images } from './images.js';
-import { Lookup, type Place } from './lookup.js';
+import { Lookup, type ObjectLocation } from './lookup.js';
 import { nameLostHost } from './lost-host.js';
-import { type IsEmpty, Projects } from './projects.js';
+import { type IsEmpty, ProjectLocator } from './projects.js';
 import {
   type ApiRequest,
   formatTarget,
@@ -24,7 +24,7 @@ import {
   mayEndContainer,
   parseRequest,
   projectIn,
-  readHead,
+  readRequestHead,
 } from './request.js';
 
 /** What the Docker API of the cluster needs from the rest of the plugin. */
@@ -45,7 +45,7 @@ interface ClusterApi extends AnswerDeps {
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const client = new EngineClient(deps);
   const lookup = new Lookup({ ...deps, client });
-  const projects = new Projects(client, lookup, deps.isEmpty);
+  const projects = new ProjectLocator(client, lookup, deps.isEmpty);
   const api = {
     ...deps,
     client,
@@ -62,7 +62,7 @@ export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
 /** Serves one connection: answers its request, or connects it to an engine. Never rejects. */
 async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
   socket.on('error', () => undefined);
-  const first = await readHead(socket).catch(() => null);
+  const first = await readRequestHead(socket).catch(() => null);
   if (first === null) {
     socket.destroy();
     return;
@@ -100,7 +100,7 @@ async function hostForOwn(
   ctx: Ctx,
   { client, images }: ClusterApi,
   request: ApiRequest,
-): Promise<Place['host']> {
+): Promise<ObjectLocation['host']> {
   const image = isDockerCommand(request) ? null : inspectedImage(request);
   return image === null ? client.own() : images.hostOf(ctx, image);
 }
@@ -109,7 +109,7 @@ async function findObject(
   ctx: Ctx,
   { client, formers, lookup }: ClusterApi,
   request: ApiRequest,
-): Promise<Place> {
+): Promise<ObjectLocation> {
   const { collection, method, name: reference, version } = request;
   const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
   if (request.action === '/exec') lookup.noteExec(place.host);
@@ -124,7 +124,7 @@ function isForOneEngine(request: ApiRequest): boolean {
 }
 
 /** Returns the place to which the request goes, or else who answers it in this process. */
-async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<Place | Answerer> {
+async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<ObjectLocation | Answerer> {
   const { kind, name } = request;
   const own = { host: api.client.own(), name };
   if (kind === 'own') return { host: await hostForOwn(ctx, api, request), name };

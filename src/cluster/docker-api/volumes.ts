@@ -7,11 +7,11 @@ import type { Ctx } from '../../context.js';
 import type { Inventory } from '../inventory/inventory.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
-import type { Answers, EngineClient, EngineRequest } from './engine-client.js';
+import type { HostAnswers, EngineClient, EngineRequest } from './engine-client.js';
 import { filtersIn, withFilters } from './filters.js';
-import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
+import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import type { Lookup } from './lookup.js';
-import type { Projects } from './projects.js';
+import type { ProjectLocator } from './projects.js';
 import { type ApiRequest, isDockerCommand, projectIn } from './request.js';
 
 /** What is needed to list and inspect the volumes of all hosts. */
@@ -21,7 +21,7 @@ export interface VolumesDeps {
   readonly lookup: Pick<Lookup, 'find'>;
   /** All hosts of the cluster, also those whose setting CLUSTER_API is off. */
   readonly nodes: () => readonly string[];
-  readonly projects: Pick<Projects, 'find'>;
+  readonly projects: Pick<ProjectLocator, 'find'>;
 }
 
 const isShared = ({ Scope }: JsonObject) => Scope === 'global';
@@ -49,7 +49,11 @@ const DANGLING = new Map([
 ]);
 
 /** Lists a shared volume once. */
-export async function listVolumes(ctx: Ctx, deps: VolumesDeps, request: ApiRequest): Promise<HttpAnswer> {
+export async function listClusterVolumes(
+  ctx: Ctx,
+  deps: VolumesDeps,
+  request: ApiRequest,
+): Promise<HttpAnswer> {
   const { query, version } = request;
   const isDangling = DANGLING.get(filtersIn(query)['dangling']?.join() ?? '');
   const sent = isDangling === undefined ? query : withFilters(query, { dangling: [] });
@@ -66,7 +70,7 @@ export async function listVolumes(ctx: Ctx, deps: VolumesDeps, request: ApiReque
   const all = [...Map.groupBy(views, keyOf).values()].flatMap((same) =>
     same.slice(0, 1).map(({ host }) => ({ host, object: mergeViews(same.map(({ object }) => object)) })),
   );
-  const shownName = namesOf(all, ({ Name }) => asText(Name));
+  const shownName = displayNames(all, ({ Name }) => asText(Name));
   const isUsed = isDangling === undefined ? null : await findUsed(ctx, deps, version);
   const warnings = missingIn(answers).map(({ reason }) => reason);
   return answerWith({
@@ -93,7 +97,7 @@ async function askAllAndWaitFor(
   client: EngineClient,
   needed: EngineHost | null,
   request: EngineRequest,
-): Promise<Answers> {
+): Promise<HostAnswers> {
   if (needed === null) return client.askAll(ctx, request);
   const others = client.hosts().filter(({ node }) => node !== needed.node);
   const [first, { found, missing }] = await Promise.all([
@@ -125,7 +129,7 @@ async function findUsed(
 
 const pathOf = (name: string) => `/volumes/${encodeURIComponent(name)}`;
 
-function viewsIn({ found }: Answers): Listed[] {
+function viewsIn({ found }: HostAnswers): Listed[] {
   return found
     .map(({ host, text }) => ({ host, object: asObject(parseJson(text)) }))
     .filter(({ object }) => isShared(object));

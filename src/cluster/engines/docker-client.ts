@@ -23,7 +23,7 @@ const STATUSES: Partial<Record<ErrorCode, number>> = {
 };
 
 /** Returns the HTTP status with which Docker's API reports an error. */
-export function statusOf({ code }: AppError): number {
+export function httpStatusFor({ code }: AppError): number {
   return STATUSES[code] ?? 500;
 }
 
@@ -50,7 +50,7 @@ export function refuse(client: Socket, error: AppError, requests = 5): void {
   answerClient(client, requests, (request, response) => {
     // A client that still sends its request could miss the answer.
     request.resume().once('end', () => {
-      response.writeHead(statusOf(error), headers).end(body);
+      response.writeHead(httpStatusFor(error), headers).end(body);
     });
   });
 }

@@ -34,7 +34,7 @@ export interface EngineHost {
 }
 
 /** The hosts of the cluster. This host is the first one. */
-export type Hosts = readonly [own: EngineHost, ...others: EngineHost[]];
+export type EngineHosts = readonly [own: EngineHost, ...others: EngineHost[]];
 
 /** Connections to one host that are opened at once. With more, the last handshake would not finish within `OPEN_MS`. */
 const AT_ONCE = 24;
@@ -54,7 +54,7 @@ export class Engines {
   }
 
   /** All hosts of the cluster, this one first, then by name. */
-  hosts(): Hosts {
+  hosts(): EngineHosts {
     const { hostname, node, cache } = this.#deps;
     const others = knownPeers(cache).filter((peer) => peer.node !== node);
     const shown = namesOfHosts(

@@ -9,7 +9,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { readText } from '../../lib/http-call.js';
 import { linesOf } from '../../lib/lines.js';
 import type { Connections } from './connections.js';
-import type { Address, LinkHost, OnProgress, RequestRoute, Route, Upload } from './link.js';
+import type { Address, LinkHost, OnProgress, RequestRoute, Route, StreamUpload } from './link.js';
 import {
   decodeError,
   decodeProgress,
@@ -72,7 +72,7 @@ export class Client {
     ctx: Ctx,
     node: string,
     route: Route<Input>,
-    { input, body }: Upload<Input>,
+    { input, body }: StreamUpload<Input>,
   ): Promise<Readable> {
     return this.#call(ctx, node, route, {
       // If the other host closed the connection while the body still arrives, its error could be lost.

@@ -14,7 +14,7 @@ export interface Connection {
   readonly isTrusted?: () => boolean;
 }
 
-const MOST_FAILURES = 2;
+const MAX_FAILURES = 2;
 /** A connection may be silent for hours. After this time, the kernel's probes end it if the other host is gone. */
 const PROBE_AFTER_MS = 15_000;
 
@@ -48,7 +48,7 @@ export class Connections {
       await sleep(this.#checkMs, signal);
       failures = await this.#countFailures(failures);
       for (const { node, socket, isTrusted } of this.#open)
-        if ((failures.get(node) ?? 0) >= MOST_FAILURES || isTrusted?.() === false) socket.destroy();
+        if ((failures.get(node) ?? 0) >= MAX_FAILURES || isTrusted?.() === false) socket.destroy();
     }
     this.#isChecking = false;
   }

@@ -5,7 +5,7 @@ import { retryUntilDone } from '../../lib/retry.js';
 import { Client, unknownHost } from './client.js';
 import { clockRoute, serveClock } from './clock.js';
 import { Connections } from './connections.js';
-import type { Address, Link, LinkHost, OnProgress, RequestRoute, Route, Upload } from './link.js';
+import type { Address, Link, LinkHost, OnProgress, RequestRoute, Route, StreamUpload } from './link.js';
 import { type IncomingCall, Routes } from './routes.js';
 import { listen } from './server.js';
 import type { Trust } from './trust.js';
@@ -84,7 +84,12 @@ export class HostLink extends Routes implements Link {
     }
   }
 
-  async stream<Input>(ctx: Ctx, node: string, route: Route<Input>, upload: Upload<Input>): Promise<Readable> {
+  async stream<Input>(
+    ctx: Ctx,
+    node: string,
+    route: Route<Input>,
+    upload: StreamUpload<Input>,
+  ): Promise<Readable> {
     if (node !== this.#options.node) return this.#clientFor(node, route).stream(ctx, node, route, upload);
     const answer = await whileOpen((closed) =>
       this.runStream(this.#ownCall(route, upload.input, [ctx.signal, closed]), upload.body),

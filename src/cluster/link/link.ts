@@ -52,14 +52,14 @@ export interface RequestRoute<Input, Output> extends Route<Input> {
 }
 
 /** What a handler gets. */
-export interface Call<Input> {
+export interface LinkCall<Input> {
   /** Node ID of the caller. */
   readonly from: string;
   readonly input: Input;
 }
 
 /** What the caller of a stream sends. The body can have any length. If it is cut off, its reader gets an error, never an early end. */
-export interface Upload<Input> {
+export interface StreamUpload<Input> {
   readonly input: Input;
   readonly body: Readable;
 }
@@ -69,15 +69,18 @@ export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 /** Answers a request. `reportProgress` is cheap: another host gets the newest report once a second. */
 export type RequestHandler<Input, Output> = (
   ctx: Ctx,
-  call: Call<Input>,
+  call: LinkCall<Input>,
   reportProgress: OnProgress,
 ) => Promise<Output>;
 
 /** Returns the answer to a stream, before or after it has read the body. The call ends when the answer ends. */
-export type StreamHandler<Input> = (ctx: Ctx, call: Call<Input> & Upload<Input>) => Promise<Readable>;
+export type StreamHandler<Input> = (
+  ctx: Ctx,
+  call: LinkCall<Input> & StreamUpload<Input>,
+) => Promise<Readable>;
 
 /** Returns the connection at which the tunnel ends on this host, for example to a unix socket. */
-export type TunnelHandler<Input> = (ctx: Ctx, call: Call<Input>) => Promise<Duplex>;
+export type TunnelHandler<Input> = (ctx: Ctx, call: LinkCall<Input>) => Promise<Duplex>;
 
 /** A request that anybody may send, within the limits of the waiting room. The handler has to check the caller's credentials. */
 export interface PublicRoute {
@@ -115,7 +118,7 @@ export interface LinkCalls {
     onProgress?: OnProgress,
   ): Promise<Output>;
   /** Sends bytes, and returns the answer as soon as it begins. The answer can still fail, and the signal ends both directions. */
-  stream<Input>(ctx: Ctx, node: string, route: Route<Input>, upload: Upload<Input>): Promise<Readable>;
+  stream<Input>(ctx: Ctx, node: string, route: Route<Input>, upload: StreamUpload<Input>): Promise<Readable>;
   /** Opens a connection for any bytes, whose directions end separately. The signal only limits the time until it is open. */
   tunnel<Input>(ctx: Ctx, node: string, route: Route<Input>, input: Input): Promise<Duplex>;
 }

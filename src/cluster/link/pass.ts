@@ -9,7 +9,7 @@ import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 export const HOST_PASS = 'host';
 
 /** A pass, as the server finds it. */
-export interface Pass {
+export interface LinkPass {
   readonly holder: string;
   /** Anybody on the way can read a pass, so each is valid once. */
   readonly nonce: string;
@@ -27,13 +27,13 @@ export function withPass(holder: string, key: string): { readonly ALPNProtocols:
 }
 
 /** Finds the pass in the first bytes of a connection. Returns null if there is none. */
-export function findPass(greeting: Buffer): Pass | null {
+export function findPass(greeting: Buffer): LinkPass | null {
   const [, holder, nonce, proof] = PASS.exec(greeting.toString('latin1', 0, SEARCHED_BYTES)) ?? [];
   return holder === undefined || nonce === undefined || proof === undefined ? null : { holder, nonce, proof };
 }
 
 /** True if the pass was made with this key. */
-export function isMadeWith({ nonce, proof }: Pass, key: string): boolean {
+export function isMadeWith({ nonce, proof }: LinkPass, key: string): boolean {
   return timingSafeEqual(Buffer.from(proof), Buffer.from(proofOf(nonce, key)));
 }
 

@@ -5,7 +5,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type {
-  Call,
+  LinkCall,
   LinkRoutes,
   OnProgress,
   PublicRoute,
@@ -17,7 +17,7 @@ import type {
 } from './link.js';
 
 /** A call whose input has not been checked yet. */
-export interface IncomingCall extends Call<unknown> {
+export interface IncomingCall extends LinkCall<unknown> {
   /** The name of the route. */
   readonly name: string;
   /** Aborts when the caller is gone. */
@@ -100,7 +100,7 @@ function find<Entry>(table: ReadonlyMap<string, Entry>, { name }: IncomingCall):
   );
 }
 
-function check<Input>(route: Route<Input>, { from, input }: IncomingCall): Call<Input> {
+function check<Input>(route: Route<Input>, { from, input }: IncomingCall): LinkCall<Input> {
   const parsed = route.input.safeParse(input);
   if (parsed.success) return { from, input: parsed.data };
   throw new AppError(

@@ -6,7 +6,7 @@ import { sleep } from '../../lib/sleep.js';
 import { keys } from '../state/keys.js';
 import type { EtcdMaintenance, MemberList, Members } from '../state/members.js';
 import { records } from '../state/records.js';
-import type { HostView, Observation, ObservedCluster } from './observation.js';
+import type { ObservedHost, Observation, ObservedCluster } from './observation.js';
 import { type MemberStep, type PlanLimits, planMembers } from './plan.js';
 import type { ManagerLock } from './manager-lock.js';
 
@@ -88,7 +88,7 @@ async function carryOut(
 async function assign(
   ctx: Ctx,
   { lock, members }: ManagerDeps,
-  host: HostView,
+  host: ObservedHost,
   member: string,
 ): Promise<void> {
   const list = await members.list(ctx);

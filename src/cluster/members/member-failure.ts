@@ -12,7 +12,7 @@ export interface MemberFailure {
 }
 
 /** etcd allocates its log in files of this size. Source: SegmentSizeBytes in its package wal. */
-export const LEAST_FREE_BYTES = 64 * 2 ** 20;
+export const MIN_FREE_BYTES = 64 * 2 ** 20;
 
 /** Reads the free space of the disk with this directory. */
 export async function readFreeBytes(directory: string): Promise<number> {
@@ -57,7 +57,7 @@ const HOST_FAULTS = new RegExp(
 const DATA_FAULTS = /tocommit\(|crc mismatch|invalid database|checksum error/i;
 
 /** What else tells whether a crash comes from the member's data. */
-export interface Circumstances {
+export interface CrashContext {
   /** The free space of the disk with the member's data. */
   readonly freeBytes: number;
   /** The member has answered with its current image and settings, so these are not the cause. */
@@ -67,10 +67,10 @@ export interface Circumstances {
 /** Explains why etcd crashes. Null unless etcd crashes again and again (plugin/roles/EtcdMember.pm). */
 export function findCrashLoop(
   status: RoleStatus | null,
-  { freeBytes, hasWorked }: Circumstances,
+  { freeBytes, hasWorked }: CrashContext,
 ): MemberFailure | null {
   if (status?.state !== 'error' || (status.crashes ?? 0) < CRASHES) return null;
-  if (freeBytes < LEAST_FREE_BYTES)
+  if (freeBytes < MIN_FREE_BYTES)
     return {
       cause: `${STOPS}, because the disk of /var/lib/openebs has less than 64 MiB free`,
       isDamaged: false,

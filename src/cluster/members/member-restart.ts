@@ -10,7 +10,7 @@ import type { EtcdMaintenance, Members } from '../state/members.js';
 import type { LocalMember } from './local-member.js';
 import type { MemberContainer } from './member-container.js';
 import type { MemberView, Observation, ObservedCluster } from './observation.js';
-import { hasCaughtUp, nameOf, namesOf } from './plan.js';
+import { hasCaughtUp, memberName, memberNames } from './plan.js';
 import type { RestartLock } from './restart-lock.js';
 
 /** The state of a restart that is due or has failed. */
@@ -85,7 +85,7 @@ export class MemberRestart {
       if (step.kind === 'wait') return this.#wait(step.why);
       if (step.kind === 'restart') break;
       ctx.log.info(
-        { to: nameOf(step.to) },
+        { to: memberName(step.to) },
         'making another etcd member the leader before restarting the one on this host',
       );
       await members.moveLeader(ctx, step.from.clientUrl, step.to.id);
@@ -159,13 +159,13 @@ export function planRestart(
   const mine = members.find(({ id }) => id === ownId);
   if (!mine) return wait('the ID of the etcd member on this host is not known yet');
   const learner = members.find((member) => member.learner);
-  if (learner) return wait(`the new member on ${nameOf(learner)} is not a voter yet`);
+  if (learner) return wait(`the new member on ${memberName(learner)} is not a voter yet`);
   const others = members.filter((member) => member !== mine);
   const silent = others.filter(({ unreachableMs }) => unreachableMs > 0);
   if (silent.length > 0)
-    return wait(`no answer from ${namesOf(silent)} (all other members must answer first)`);
+    return wait(`no answer from ${memberNames(silent)} (all other members must answer first)`);
   const behind = others.filter((member) => !hasCaughtUp(member));
-  if (behind.length > 0) return wait(`${namesOf(behind)} must catch up first`);
+  if (behind.length > 0) return wait(`${memberNames(behind)} must catch up first`);
   const [nextLeader] = others.toSorted((one, other) => (one.lag ?? 0) - (other.lag ?? 0));
   return mine.leader && nextLeader ? { kind: 'hand over', from: mine, to: nextLeader } : { kind: 'restart' };
 }

@@ -19,7 +19,7 @@ export interface ObservationDeps {
 /** What this host knows about the etcd of its cluster. */
 export interface ObservedCluster {
   readonly members: readonly MemberView[];
-  readonly hosts: readonly HostView[];
+  readonly hosts: readonly ObservedHost[];
   readonly voters: number;
   /** `NOSPACE`, `CORRUPT`. */
   readonly alarms: readonly string[];
@@ -39,7 +39,7 @@ export interface MemberView extends Progress {
   /** What the member says about itself; null while it does not answer. */
   readonly status: MemberStatus | null;
   /** The host that runs the member; null if no host of the cluster has it. */
-  readonly host: HostView | null;
+  readonly host: ObservedHost | null;
   readonly started: boolean;
   /** 0 while it answers and follows a leader. At least 1 otherwise, also at the first check that fails. */
   readonly unreachableMs: number;
@@ -59,7 +59,7 @@ interface Progress {
 }
 
 /** One host of the cluster, as this host sees it. */
-export interface HostView {
+export interface ObservedHost {
   readonly node: string;
   readonly name: string;
   readonly peerUrl: string;
@@ -81,7 +81,7 @@ export interface HostView {
 
 const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
-const REST_MS = 60_000;
+const PAUSE_MS = 60_000;
 /** While a member has a problem, the next observation comes within this time, unless etcd has no majority or this host is cut off or paused. */
 const LONGEST_ROUND_MS = 15_000;
 /** What a longer gap counts for. Not 0, so that a very slow host still replaces a dead member. */
@@ -93,7 +93,7 @@ export class Observation {
   readonly #unreachableSince = new Map<string, number>();
   readonly #seen = new Set<string>();
   readonly #learnerSince = new Map<string, number>();
-  readonly #restingUntil = new Map<string, number>();
+  readonly #pausedUntil = new Map<string, number>();
   #observedAt = -Infinity;
   #observedMs = 0;
 
@@ -102,7 +102,7 @@ export class Observation {
   }
 
   pauseHost(node: string): void {
-    this.#restingUntil.set(node, this.#deps.now() + REST_MS);
+    this.#pausedUntil.set(node, this.#deps.now() + PAUSE_MS);
   }
 
   async observe(ctx: Ctx, { clusterId, members }: MemberList): Promise<ObservedCluster> {
@@ -153,7 +153,7 @@ export class Observation {
   viewMembers(
     members: readonly Member[],
     answers: readonly (MemberStatus | null)[],
-    hosts: readonly HostView[],
+    hosts: readonly ObservedHost[],
   ): MemberView[] {
     const now = this.#advanceClock();
     // The address may belong to another member now.
@@ -183,7 +183,7 @@ export class Observation {
     });
   }
 
-  viewHosts(peers: readonly Entry[], duties: readonly Entry[], settings: readonly Entry[]): HostView[] {
+  viewHosts(peers: readonly Entry[], duties: readonly Entry[], settings: readonly Entry[]): ObservedHost[] {
     const now = this.#deps.now();
     return records.peer.decodeAll(peers).map((peer) => {
       const { node, hostname, peerUrl, member, lost, leaving, failure = null } = peer;
@@ -200,7 +200,7 @@ export class Observation {
         name: hostname === '' ? node : hostname,
         alive: unavailableMs === 0,
         unwanted: leaving || isDrained,
-        hasFailedRecently: (this.#restingUntil.get(node) ?? 0) > now,
+        hasFailedRecently: (this.#pausedUntil.get(node) ?? 0) > now,
         duty: read(records.duty, duties, keys.duty(node))?.member ?? null,
       };
     });
@@ -225,9 +225,9 @@ function read<T>(codec: Codec<T>, entries: readonly Entry[], key: string): T | n
  * the host's record.
  */
 export function findHost(
-  hosts: readonly HostView[],
+  hosts: readonly ObservedHost[],
   { id, peerUrl }: { readonly id: string; readonly peerUrl: string },
-): HostView | null {
+): ObservedHost | null {
   const there = hosts.filter((host) => host.peerUrl === peerUrl);
   // A new host can have the address of a lost one that is still recorded.
   return there.find(({ alive }) => alive) ?? there[0] ?? hosts.find(({ member }) => member === id) ?? null;

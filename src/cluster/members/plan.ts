@@ -19,16 +19,16 @@
  * Source of etcd's rules behind these invariants: its documentation of runtime reconfiguration, and mayAddMember/mayRemoveMember
  * in its server.go.
  */
-import type { HostView, MemberView, ObservedCluster } from './observation.js';
+import type { ObservedHost, MemberView, ObservedCluster } from './observation.js';
 
 /** Names the host of a member, for messages. */
-export function nameOf({ host, peerUrl }: MemberView): string {
+export function memberName({ host, peerUrl }: MemberView): string {
   return host ? `host ${host.name}` : `the removed host at ${URL.parse(peerUrl)?.hostname ?? peerUrl}`;
 }
 
 /** Names the hosts of several members, for messages. */
-export function namesOf(members: readonly MemberView[]): string {
-  return members.map(nameOf).join(', ');
+export function memberNames(members: readonly MemberView[]): string {
+  return members.map(memberName).join(', ');
 }
 
 /** How long the plan waits for a member. */
@@ -42,9 +42,9 @@ export interface PlanLimits {
 /** One change of the etcd members, or the reason to wait. */
 export type MemberStep = { readonly why: string } & (
   | { readonly kind: 'none' }
-  | { readonly kind: 'add'; readonly host: HostView }
+  | { readonly kind: 'add'; readonly host: ObservedHost }
   /** Tells a host to start the member that was added for it. */
-  | { readonly kind: 'assign'; readonly member: MemberView; readonly host: HostView }
+  | { readonly kind: 'assign'; readonly member: MemberView; readonly host: ObservedHost }
   | { readonly kind: 'promote' | 'remove'; readonly member: MemberView }
   | { readonly kind: 'hand over'; readonly from: MemberView; readonly to: MemberView }
 );
@@ -75,9 +75,9 @@ interface Analysis {
   /** Voters to remove, because their host is unwanted or unknown. */
   readonly leaving: readonly MemberView[];
   /** Hosts that can run a new member now. */
-  readonly spares: readonly HostView[];
+  readonly spares: readonly ObservedHost[];
   /** Hosts that have no member and cannot run one now, but may be able to soon. */
-  readonly expected: readonly HostView[];
+  readonly expected: readonly ObservedHost[];
 }
 
 function analyze({ hosts, members: voters }: ObservedCluster, { graceMs }: PlanLimits): Analysis {
@@ -108,13 +108,13 @@ function isLost({ host, id }: MemberView): boolean {
 }
 
 /** True for a host whose member has lost its data, and for a new host that has the address of a lost one. */
-function canGetAnother(host: HostView | null): boolean {
+function canGetAnother(host: ObservedHost | null): boolean {
   return host !== null && !host.unwanted && (host.lost || (host.alive && host.member === null));
 }
 
 function planLearner(learner: MemberView, { stallMs }: PlanLimits): MemberStep {
   const { host } = learner;
-  const name = nameOf(learner);
+  const name = memberName(learner);
   const remove = (reason: string): MemberStep => ({
     kind: 'remove',
     member: learner,
@@ -148,10 +148,10 @@ function planDead({ dead, leaving, spares, unhealthy, voters }: Analysis): Membe
   if (!worst) {
     if (unhealthy.length === 0) return null;
     return wait(
-      `no answer from ${namesOf(unhealthy)}: replacing the member after MEMBER_GRACE (a setting, default 5 min), if there is a spare host`,
+      `no answer from ${memberNames(unhealthy)}: replacing the member after MEMBER_GRACE (a setting, default 5 min), if there is a spare host`,
     );
   }
-  const name = nameOf(worst);
+  const name = memberName(worst);
   const hasReplacement = spares.length > 0 || canGetAnother(worst.host);
   // With two of five voters dead, etcd tolerates no further failure. After the dead ones are removed, it tolerates one.
   const isSafer = Math.floor((voters.length - dead.length) / 2) < Math.floor(voters.length / 2);
@@ -193,14 +193,14 @@ function planRemoval({ expected, leaving, voters }: Analysis, target: number): M
   const reason = leaving.includes(removed)
     ? UNWANTED
     : `there are ${count} voters, but ${String(target)} are enough`;
-  const why = `removing the member on ${nameOf(removed)}: ${reason}`;
+  const why = `removing the member on ${memberName(removed)}: ${reason}`;
   const to = removed.leader && voters.find((member) => member !== removed && !leaving.includes(member));
   if (to)
     return {
       kind: 'hand over',
       from: removed,
       to,
-      why: `making ${nameOf(to)} the etcd leader before ${why}`,
+      why: `making ${memberName(to)} the etcd leader before ${why}`,
     };
   return { kind: 'remove', member: removed, why };
 }

@@ -34,7 +34,7 @@ const [IDLE_MS, MAX_IDLE_MS] = [5000, 60_000];
 const BUSY_MS = 500;
 const ROUND_TIMEOUT_MS = 180_000;
 /** Number of tokens that fit into one transaction. */
-const MOST_TOKENS = 100;
+const MAX_TOKENS = 100;
 
 /** Takes part in each rotation. Runs until the signal aborts. Never rejects. */
 export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void> {
@@ -136,7 +136,7 @@ async function changeStep(
   // Join tokens name the former authority, so they are invalid now.
   if (step === 'issue') {
     const { entries } = await state.range(ctx, keys.joinTokens);
-    then.push(...entries.slice(0, MOST_TOKENS).map(({ key }): Operation => ({ delete: key })));
+    then.push(...entries.slice(0, MAX_TOKENS).map(({ key }): Operation => ({ delete: key })));
   }
   const { ok } = await state.transact(ctx, { if: [same, { key: keys.teardown, absent: true }], then });
   return ok;

@@ -4,7 +4,7 @@ import { reserveOf } from '../../dataplane/pools/pool-space.js';
 import { type Condition, isMet, type Strategy } from '../../lib/placement.js';
 import { formatSize } from '../../lib/size.js';
 import { few } from '../../lib/text.js';
-import type { Host, Scheduler, Verdict, Workload } from './scheduler.js';
+import type { CandidateHost, Scheduler, HostVerdict, Workload } from './scheduler.js';
 
 /** The scheduler that decides unless users configure their own. */
 export const builtInScheduler: Scheduler = {
@@ -19,10 +19,10 @@ export const builtInScheduler: Scheduler = {
  */
 export function rankHosts(
   workload: Workload,
-  hosts: readonly Host[],
+  hosts: readonly CandidateHost[],
   random: () => number = Math.random,
-): readonly Verdict[] {
-  const rejected: Verdict[] = [];
+): readonly HostVerdict[] {
+  const rejected: HostVerdict[] = [];
   const candidates: Candidate[] = [];
   for (const host of hosts) {
     const reason = findRejection(workload, host);
@@ -38,13 +38,13 @@ export function rankHosts(
 
 /** A host that has passed all filters. */
 interface Candidate {
-  readonly host: Host;
+  readonly host: CandidateHost;
   /** Lower is better, and the first score that differs decides. */
   readonly scores: readonly number[];
   readonly reason: string;
 }
 
-function candidateOf(workload: Workload, host: Host, random: () => number): Candidate {
+function candidateOf(workload: Workload, host: CandidateHost, random: () => number): Candidate {
   const { strategy, name, from } = workload;
   const used = usedShare(workload, host);
   const order: Readonly<Record<Strategy, readonly number[]>> = {
@@ -74,7 +74,7 @@ function compare(one: readonly number[], other: readonly number[]): number {
  * The used share of the host's scarcest resource, with this workload; above 1 if more is promised than exists. The promised size of
  * volumes counts besides their data, so that a new volume counts immediately.
  */
-function usedShare({ needs }: Workload, { pools, memory, processors }: Host): number {
+function usedShare({ needs }: Workload, { pools, memory, processors }: CandidateHost): number {
   const { pool: name = '', bytes = 0 } = needs.disk ?? {};
   const pool = pools[name];
   const disk = pool ? (pool.sizeBytes - pool.freeBytes + pool.promisedBytes + bytes) / pool.sizeBytes : 0;
@@ -88,7 +88,7 @@ function tieBreaker(name: string, host: string): number {
 }
 
 /** Returns why the host cannot run the workload, or null if it can. */
-type Filter = (workload: Workload, host: Host) => string | null;
+type Filter = (workload: Workload, host: CandidateHost) => string | null;
 
 /** The first reason is shown, so the most helpful filters come first. */
 const filters: readonly Filter[] = [
@@ -120,7 +120,7 @@ const filters: readonly Filter[] = [
   },
 ];
 
-function findRejection(workload: Workload, host: Host): string | null {
+function findRejection(workload: Workload, host: CandidateHost): string | null {
   for (const filter of filters) {
     const reason = filter(workload, host);
     if (reason !== null) return reason;
@@ -129,14 +129,14 @@ function findRejection(workload: Workload, host: Host): string | null {
 }
 
 /** How many preferences (conditions with `~`) the host does not meet. */
-function countUnmetPreferences({ constraints, affinities }: Workload, host: Host): number {
+function countUnmetPreferences({ constraints, affinities }: Workload, host: CandidateHost): number {
   const unmet = (conditions: readonly Condition[], valuesOf: (key: string) => readonly string[]) =>
     conditions.filter((condition) => condition.isSoft && !isMet(condition, valuesOf(condition.key))).length;
   return unmet(constraints, (key) => factsOf(host, key)) + unmet(affinities, (key) => contentsOf(host, key));
 }
 
 /** True if `name` is the host's ID or its hostname. The case of a hostname does not matter. */
-export function hasName({ id, hostname }: Pick<Host, 'id' | 'hostname'>, name: string): boolean {
+export function hasName({ id, hostname }: Pick<CandidateHost, 'id' | 'hostname'>, name: string): boolean {
   return id === name || hostname.toLowerCase() === name.toLowerCase();
 }
 
@@ -162,7 +162,7 @@ const otherNames: Readonly<Record<string, string>> = {
 };
 
 /** The value of a label or of an engine fact. Labels win, because users set them. */
-function factsOf({ id, hostname, labels, facts }: Host, key: string): readonly string[] {
+function factsOf({ id, hostname, labels, facts }: CandidateHost, key: string): readonly string[] {
   const name = otherNames[key.toLowerCase()] ?? key.replace(/^(node|engine)\.labels\./i, '');
   const label = Object.hasOwn(labels, name) ? labels[name] : undefined;
   if (label !== undefined) return [label];
@@ -171,14 +171,14 @@ function factsOf({ id, hostname, labels, facts }: Host, key: string): readonly s
   return fact === undefined ? [] : [fact];
 }
 
-function contentsOf({ volumes, containers }: Host, key: string): readonly string[] {
+function contentsOf({ volumes, containers }: CandidateHost, key: string): readonly string[] {
   if (key === 'volume') return volumes;
   if (key === 'container') return containers.flatMap(({ id, name }) => [id, name]);
   return containers.map(({ image }) => image);
 }
 
 /** Returns why the pools of the host cannot take the workload, or null if they can. */
-export function findLackOfRoom({ needs: { disk }, node }: Workload, { pools }: Host): string | null {
+export function findLackOfRoom({ needs: { disk }, node }: Workload, { pools }: CandidateHost): string | null {
   if (!disk) return null;
   const pool = Object.hasOwn(pools, disk.pool) ? pools[disk.pool] : undefined;
   if (!pool) return `has no pool ${disk.pool}`;

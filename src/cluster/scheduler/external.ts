@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { createPluginClient } from '../../lib/plugin-client.js';
 import { builtInScheduler, rankHosts } from './built-in.js';
-import type { Host, Scheduler, Verdict, Workload } from './scheduler.js';
+import type { CandidateHost, Scheduler, HostVerdict, Workload } from './scheduler.js';
 
 interface SchedulerOptions {
   /** Path on the host of the socket of an external scheduler; null for the built-in scheduler. */
@@ -124,7 +124,11 @@ export function createExternalScheduler({
   };
 }
 
-function requestOf(workload: Workload, hosts: readonly Host[], possible: readonly Verdict[]): RankRequest {
+function requestOf(
+  workload: Workload,
+  hosts: readonly CandidateHost[],
+  possible: readonly HostVerdict[],
+): RankRequest {
   const { kind, name, from, needs } = workload;
   const { pool = '', bytes = 0 } = needs.disk ?? {};
   const byId = new Map(hosts.map((host) => [host.id, host]));
@@ -148,7 +152,7 @@ function requestOf(workload: Workload, hosts: readonly Host[], possible: readonl
 }
 
 /** @throws `unavailable` for an answer that names a host twice, or a host that was not offered */
-function readOrder(reply: unknown, offered: Set<string>): readonly Verdict[] {
+function readOrder(reply: unknown, offered: Set<string>): readonly HostVerdict[] {
   const parsed = answer.safeParse(reply);
   if (!parsed.success)
     throw new AppError('unavailable', 'its answer to /Scheduler.Rank is not {"Nodes":[{"ID":"..."}]}', {

@@ -12,11 +12,11 @@ export interface Scheduler {
    * Returns each host once: first the hosts that can run the workload, the best one first, then the others. Changes nothing.
    * @throws `unavailable` if the scheduler cannot decide
    */
-  rank(ctx: Ctx, workload: Workload, hosts: readonly Host[]): Promise<readonly Verdict[]>;
+  rank(ctx: Ctx, workload: Workload, hosts: readonly CandidateHost[]): Promise<readonly HostVerdict[]>;
 }
 
 /** What a scheduler says about one host. */
-export interface Verdict {
+export interface HostVerdict {
   /** ID of the host. */
   readonly host: string;
   readonly isPossible: boolean;
@@ -30,11 +30,11 @@ export interface Workload extends Placement {
   readonly name: string;
   /** ID of the host that requests the placement. */
   readonly from: string;
-  readonly needs: Needs;
+  readonly needs: ResourceNeeds;
 }
 
 /** The resources that a workload takes from its host. */
-export interface Needs {
+export interface ResourceNeeds {
   /** Disk space for a volume. `atOnce`: the volume takes all of it when it is created. */
   readonly disk?: { readonly pool: string; readonly bytes: number; readonly atOnce?: boolean };
   readonly memoryBytes?: number;
@@ -45,7 +45,7 @@ export interface Needs {
 }
 
 /** What a scheduler knows about a host. */
-export interface Host {
+export interface CandidateHost {
   readonly id: string;
   readonly hostname: string;
   /** How long the host has been unavailable; 0 if it is alive; null: unknown. */
@@ -72,7 +72,7 @@ export interface PoolRoom {
 }
 
 /** What the scheduler says about a host, with the name that users see. */
-export interface RankedHost extends Verdict {
+export interface RankedHost extends HostVerdict {
   readonly hostname: string;
 }
 

@@ -18,7 +18,7 @@ import { AppError } from '../../errors.js';
 import type { EtcdState } from '../state/etcd/etcd-state.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
-import type { Snapshot } from '../state/state.js';
+import type { StateSnapshot } from '../state/state.js';
 
 const head = z.object({
   schema: z.literal(1),
@@ -44,7 +44,7 @@ export interface StateBackup {
 export type StateBackupEntry = readonly [key: string, value: string];
 
 /** Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not need them. */
-export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Promise<Snapshot> {
+export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Promise<StateSnapshot> {
   return etcd.rangeInPages(ctx, keys.root, keys.events);
 }
 
@@ -52,7 +52,7 @@ export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Pr
  * Returns the content of a backup file.
  * @throws `unavailable` without the record of the cluster
  */
-export async function encodeStateBackup({ entries, revision }: Snapshot, now: Date): Promise<Buffer> {
+export async function encodeStateBackup({ entries, revision }: StateSnapshot, now: Date): Promise<Buffer> {
   const record = entries.find(({ key }) => key === keys.cluster);
   if (!record)
     throw new AppError(

@@ -7,7 +7,7 @@ import { AppError } from '../../errors.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
-import type { Snapshot } from '../state/state.js';
+import type { StateSnapshot } from '../state/state.js';
 import { type StateBackupHead, type StateBackup, encodeStateBackup, decodeStateBackup } from './format.js';
 
 /** A state backup on this host, as `cluster state-backup ls` lists it. */
@@ -24,7 +24,7 @@ export interface StateBackupFile extends Pick<
 export interface StateBackupsDeps {
   readonly paths: HostPaths;
   /** Reads all records that a backup contains, as they were at one moment. */
-  readonly read: (ctx: Ctx) => Promise<Snapshot>;
+  readonly read: (ctx: Ctx) => Promise<StateSnapshot>;
   /** Time between scheduled backups; 0: only on request. */
   readonly everyMs: number;
   readonly keep: number;
@@ -33,7 +33,7 @@ export interface StateBackupsDeps {
 /** The end of the name of each state backup. */
 export const STATE_BACKUP_SUFFIX = '.openebs-state.gz';
 const MAKE_TIMEOUT_MS = 120_000;
-const LOOK_MS = 60_000;
+const POLL_MS = 60_000;
 const FIRST_MS = 30_000;
 
 /** Creates, lists and prunes the backups of shared state on this host. */
@@ -65,7 +65,7 @@ export class StateBackups {
     await sleep(FIRST_MS, ctx.signal);
     await runRecurring(ctx, {
       what: 'create a state backup',
-      every: Math.min(LOOK_MS, everyMs),
+      every: Math.min(POLL_MS, everyMs),
       run: async () => {
         if ((await this.list()).every((one) => ageOf(one) >= everyMs)) await this.make(ctx);
       },
@@ -106,7 +106,11 @@ function ageOf({ createdAt }: StateBackupFile): number {
 }
 
 /** Writes a state backup file, and returns its path on the host. */
-export async function writeStateBackup(paths: HostPaths, snapshot: Snapshot, name?: string): Promise<string> {
+export async function writeStateBackup(
+  paths: HostPaths,
+  snapshot: StateSnapshot,
+  name?: string,
+): Promise<string> {
   await mkdir(paths.view(paths.stateBackups), { recursive: true, mode: 0o700 });
   const now = new Date();
   const stamp = now.toISOString().replace(/[:.]/g, '-');

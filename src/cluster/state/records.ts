@@ -159,7 +159,7 @@ export const earlyDeletionShape = z.object({
 export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
 
 /** The part of a volume's record that is about its time in the trash. */
-export type Deletion = z.infer<typeof deletion>;
+export type DeletionMark = z.infer<typeof deletion>;
 
 /** What the controller of a volume has last seen of its snapshots. Only for showing: its store is the truth. */
 const snapshotSummary = z.object({
@@ -351,7 +351,7 @@ export const records = {
   }),
   /**
    * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed the volume's device,
-   * and with `unmadeIn` also the volume's files, with `isLost` its target.
+   * and with `incompleteIn` also the volume's files, with `isLost` its target.
    */
   eviction: codec('eviction', {
     volume: z.string(),
@@ -359,7 +359,7 @@ export const records = {
     /** Epoch of the attachment that is no longer valid. */
     epoch: z.int().nonnegative(),
     /** Set if the volume was never created completely: the pool in which the node must delete its data. */
-    unmadeIn: pool.optional(),
+    incompleteIn: pool.optional(),
     /** Set if the node stored the volume, and the user has confirmed that the data is lost. */
     isLost: z.boolean().optional(),
   }),

@@ -19,8 +19,8 @@ import type { RecordCache } from './record-cache.js';
 import type {
   Entry,
   Lease,
-  Selection,
-  Snapshot,
+  KeySelection,
+  StateSnapshot,
   State,
   Transaction,
   TransactResult,
@@ -65,7 +65,7 @@ export class SameClusterState implements State {
     return entry;
   }
 
-  async range(ctx: Ctx, prefix: string): Promise<Snapshot> {
+  async range(ctx: Ctx, prefix: string): Promise<StateSnapshot> {
     const [together] = (await this.#readVerified(ctx, [{ prefix }])) ?? [];
     if (together) return together;
     await this.#verify(ctx);
@@ -75,7 +75,7 @@ export class SameClusterState implements State {
   }
 
   /** Reads the record of the cluster in the same request. Null: the adapter cannot, or the record is not the known one. */
-  async #readVerified(ctx: Ctx, selections: readonly Selection[]): Promise<Snapshot[] | null> {
+  async #readVerified(ctx: Ctx, selections: readonly KeySelection[]): Promise<StateSnapshot[] | null> {
     if (this.#known() === null || !this.#state.readAll) return null;
     const snapshots = await this.#state.readAll(ctx, [...selections, { key: keys.cluster }]);
     const found = snapshots.pop()?.entries[0] ?? null;

@@ -15,12 +15,12 @@ export interface State {
   /** Linearizable read of one key. Null is a reliable answer: the key does not exist. */
   get(ctx: Ctx, key: string): Promise<Entry | null>;
   /** Linearizable read of all keys that start with prefix, at one revision, sorted by key. */
-  range(ctx: Ctx, prefix: string): Promise<Snapshot>;
+  range(ctx: Ctx, prefix: string): Promise<StateSnapshot>;
   /**
    * Optional, for stores where each call is a request: like several calls of `get` and `range`, but at one revision. Returns a
    * snapshot for each selection. Use `readTogether`, which works with all adapters.
    */
-  readAll?: ((ctx: Ctx, selections: readonly Selection[]) => Promise<Snapshot[]>) | undefined;
+  readAll?: ((ctx: Ctx, selections: readonly KeySelection[]) => Promise<StateSnapshot[]>) | undefined;
   /**
    * Carries out all operations, or none if a comparison does not hold. Never retries blindly: if the answer is lost, the
    * adapter reads back what the transaction would have written, and returns what really happened. So each value must be unique
@@ -48,16 +48,16 @@ export interface State {
 }
 
 /** One key, or all keys with a prefix. */
-export type Selection = { readonly key: string } | { readonly prefix: string };
+export type KeySelection = { readonly key: string } | { readonly prefix: string };
 
 /** The entries of each selection, in one request if the adapter can do that. */
 export async function readTogether(
   ctx: Ctx,
   state: Pick<State, 'get' | 'range' | 'readAll'>,
-  selections: readonly Selection[],
+  selections: readonly KeySelection[],
 ): Promise<(readonly Entry[])[]> {
   if (state.readAll) return (await state.readAll(ctx, selections)).map(({ entries }) => entries);
-  const read = async (one: Selection) =>
+  const read = async (one: KeySelection) =>
     'prefix' in one
       ? (await state.range(ctx, one.prefix)).entries
       : [await state.get(ctx, one.key)].filter((entry) => entry !== null);
@@ -93,7 +93,7 @@ export interface Entry {
 }
 
 /** Entries as they were at one revision. */
-export interface Snapshot {
+export interface StateSnapshot {
   readonly entries: readonly Entry[];
   readonly revision: number;
 }
@@ -133,15 +133,15 @@ export type TransactResult =
 
 /** All entries below the watched prefix, or the changes of one revision. */
 export type WatchEvent =
-  | { readonly type: 'snapshot'; readonly snapshot: Snapshot }
+  | { readonly type: 'snapshot'; readonly snapshot: StateSnapshot }
   | {
       readonly type: 'changes';
       readonly revision: number;
-      readonly changes: readonly Change[];
+      readonly changes: readonly KeyChange[];
     };
 
 /** One key that was written or deleted. */
-export type Change =
+export type KeyChange =
   { readonly type: 'put'; readonly entry: Entry } | { readonly type: 'delete'; readonly key: string };
 
 /** The keys that an event reports as existing. */

@@ -5,7 +5,7 @@ import type { Comparison, Entry, Operation, Transaction } from './state.js';
 export const maxOperations = 128;
 
 /** The key that an operation writes or deletes. */
-export function keyOf(operation: Operation): string {
+export function operationKey(operation: Operation): string {
   return 'delete' in operation ? operation.delete : operation.put;
 }
 
@@ -35,7 +35,7 @@ export function holds(comparison: Comparison, entries: ReadonlyMap<string, Entry
  */
 export function mayBeSentTwice({ if: comparisons, then: operations }: Transaction): boolean {
   if (operations.length === 0) return true;
-  const changed = new Map(operations.map((operation) => [keyOf(operation), 'delete' in operation]));
+  const changed = new Map(operations.map((operation) => [operationKey(operation), 'delete' in operation]));
   return comparisons.some((comparison) => {
     if ('prefix' in comparison) {
       return [...changed].some(([key, deleted]) => !deleted && key.startsWith(comparison.prefix));
@@ -62,7 +62,7 @@ export function checkTransaction({ if: comparisons, then: operations }: Transact
         `${String(operations.length)} and ${String(comparisons.length)}: split it`,
     );
   }
-  const keys = operations.map(keyOf);
+  const keys = operations.map(operationKey);
   const twice = keys.find((key, index) => keys.indexOf(key) !== index);
   if (keys.includes('')) throw new AppError('invalid_argument', 'a transaction has an empty key');
   if (twice !== undefined)
@@ -71,6 +71,6 @@ export function checkTransaction({ if: comparisons, then: operations }: Transact
   if (late)
     throw new AppError(
       'conflict',
-      `the lease for ${keyOf(late)} may have expired, so the key is not written`,
+      `the lease for ${operationKey(late)} may have expired, so the key is not written`,
     );
 }

@@ -48,7 +48,7 @@ export interface InitiatorOptions {
 }
 
 /** How an initiator reaches the data. */
-export interface Protocol {
+export interface InitiatorProtocol {
   readonly kind: AccessKind;
   /** The role, and its image. */
   readonly program: Pick<RoleContainer['container'], 'command' | 'image'>;
@@ -64,7 +64,7 @@ export interface Protocol {
 }
 
 /** Creates the access through an initiator container for each volume. */
-export function createInitiatorAccess(options: InitiatorOptions, protocol: Protocol): Access {
+export function createInitiatorAccess(options: InitiatorOptions, protocol: InitiatorProtocol): Access {
   const { drainSeconds, isBusy, isInUse, roles } = options;
 
   /** Removes the initiator. Only `force` removes a mounted device, whose containers get I/O errors and lose their last writes. */
@@ -149,7 +149,7 @@ async function grow(ctx: Ctx, { mounter, roles }: InitiatorOptions, spec: Device
 /** Throws an error with the remedy if no container uses the device any more, but its file system is still being unmounted. */
 async function explainUnfinished(
   ctx: Ctx,
-  { roles, protocol }: { readonly roles: RoleContainers; readonly protocol: Protocol },
+  { roles, protocol }: { readonly roles: RoleContainers; readonly protocol: InitiatorProtocol },
   name: string,
   cause: unknown,
 ): Promise<never> {
@@ -162,7 +162,7 @@ async function explainUnfinished(
   throw new AppError('in_use', text, { cause });
 }
 
-function deviceOf(protocol: Protocol, observed: RoleObservation): Device {
+function deviceOf(protocol: InitiatorProtocol, observed: RoleObservation): Device {
   const { present, status, specHash } = observed;
   const state = status?.state === 'error' ? 'failed' : (status?.state ?? (present ? 'silent' : 'absent'));
   const isApplied = status?.specHash === specHash;
@@ -179,7 +179,11 @@ function deviceOf(protocol: Protocol, observed: RoleObservation): Device {
  * Compares only the values that define the session. A device that is mounted cannot be recreated. So the image and all
  * other settings, such as the drain time, may be outdated: the next attach applies them.
  */
-function isSameSession(protocol: Protocol, spec: DeviceSpec, { settings }: RoleObservation): boolean {
+function isSameSession(
+  protocol: InitiatorProtocol,
+  spec: DeviceSpec,
+  { settings }: RoleObservation,
+): boolean {
   return protocol.sessionOf(spec).every(([key, value]) => settings.get(key) === value);
 }
 
@@ -233,7 +237,11 @@ function read(file: string): Promise<string | null> {
   );
 }
 
-function initiatorContainer(options: InitiatorOptions, protocol: Protocol, spec: DeviceSpec): RoleContainer {
+function initiatorContainer(
+  options: InitiatorOptions,
+  protocol: InitiatorProtocol,
+  spec: DeviceSpec,
+): RoleContainer {
   return {
     container: {
       name: initiatorName(spec.volumeId),

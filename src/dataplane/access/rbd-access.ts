@@ -11,7 +11,7 @@ import { initiatorName, type RoleContainers } from '../roles/role-container.js';
 import { imageOf } from '../pools/ceph/names.js';
 import { LostDataError } from '../pools/pool.js';
 import { type Access, type Device, type DeviceSpec, LaterEpochError } from './access.js';
-import { createInitiatorAccess, type InitiatorOptions, type Protocol } from './initiators.js';
+import { createInitiatorAccess, type InitiatorOptions, type InitiatorProtocol } from './initiators.js';
 
 /** What is needed to attach RBD images. */
 export interface RbdAccessOptions extends InitiatorOptions {
@@ -60,7 +60,7 @@ export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
  * (plugin/roles/reopen.c). A new initiator gets them in its spec.
  * @throws like `askRole`
  */
-export async function tellMonitors(
+export async function sendMonitors(
   ctx: Ctx,
   paths: Pick<HostPaths, 'container' | 'view'>,
   volumeId: string,
@@ -75,7 +75,7 @@ async function isRbdInitiator(roles: RoleContainers, volumeId: string): Promise<
   return spec?.includes('\nrbdimage ') === true;
 }
 
-function rbdProtocol(ceph: Pick<Ceph, 'find'>): Protocol {
+function rbdProtocol(ceph: Pick<Ceph, 'find'>): InitiatorProtocol {
   const poolOf = ({ pool, volume }: DeviceSpec): CephPool => {
     const found = ceph.find(pool);
     if (found) return found;

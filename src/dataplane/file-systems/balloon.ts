@@ -13,7 +13,7 @@ import type { MountEntry } from '../../lib/mount-info.js';
 import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
 
 /** The space of a mounted file system, in bytes. `free`, `balloon` and `used` add up to the size of its device, or less. */
-export interface Space {
+export interface FileSystemSpace {
   /** How much its users can still write. */
   readonly free: number;
   readonly balloon: number;
@@ -22,7 +22,7 @@ export interface Space {
 }
 
 /** The space and the files of a mounted file system. */
-export interface Measured extends Space {
+export interface Measured extends FileSystemSpace {
   /** The part of `used` that files take, as far as the file system tells it from its own metadata. */
   readonly data?: number | undefined;
   /** Null if the file system has no limit on the number of files. */
@@ -46,7 +46,7 @@ const BTRFS = '/sys/fs/btrfs';
  * btrfs writes changed metadata to other blocks before it frees the old ones, so it may need as much space again. It allocates
  * far more than that, which does not count as used: otherwise half of a small pool would stay unused.
  */
-const MOST_METADATA_BYTES = 256 * 2 ** 20;
+const MAX_METADATA_BYTES = 256 * 2 ** 20;
 
 /**
  * Creates the empty balloon.
@@ -177,7 +177,7 @@ async function readGroup(directory: string): Promise<BlockGroup> {
   };
 }
 
-function sumGroups(groups: readonly BlockGroup[], deviceBytes: number, balloon: number): Space {
+function sumGroups(groups: readonly BlockGroup[], deviceBytes: number, balloon: number): FileSystemSpace {
   const sum = (of: (group: BlockGroup) => number) => groups.reduce((total, group) => total + of(group), 0);
   const unallocated = deviceBytes - sum(({ onDevice }) => onDevice);
   const free = unallocated + sum((group) => (group.isForData ? group.free : 0));
@@ -188,6 +188,6 @@ function sumGroups(groups: readonly BlockGroup[], deviceBytes: number, balloon: 
   return {
     free: Math.max(0, free),
     balloon,
-    used: Math.max(0, used - balloon) + Math.min(metadata, MOST_METADATA_BYTES),
+    used: Math.max(0, used - balloon) + Math.min(metadata, MAX_METADATA_BYTES),
   };
 }

@@ -28,7 +28,7 @@ import {
 } from './data-directory.js';
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
 import { awaitsGathering, gatherImportedFiles } from './imported-files.js';
-import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
+import { type DeviceFormatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
 type Mounter = Omit<
   AnyMounter,
@@ -67,7 +67,7 @@ function mountOptions({ fs, mountOptions: recorded, provision }: VolumeSpec): st
 }
 
 /** The file systems of this host's volumes. */
-export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
+export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   readonly makeBeforeFirstMount: typeof makeBeforeFirstMount;
   /** Checks and mounts a file system, and creates the directory for containers if it is missing. */
   readonly mount: (ctx: Ctx, request: MountRequest) => Promise<void>;

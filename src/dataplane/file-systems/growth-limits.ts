@@ -11,7 +11,7 @@ const XFS_BLOCKS_PER_GROUP = 84;
  * memory of the kernel, and then writes them. Those of this many groups still fit into the reserve of a pool. Each
  * mount reads them one after the other: with four times as many, a mount from another host has exceeded its time limit on busy hosts.
  */
-const MOST_XFS_GROUPS = 1024;
+const MAX_XFS_GROUPS = 1024;
 
 /**
  * Checks that the file system that begins with these bytes can grow to this size. Blank data and btrfs have no limit.
@@ -25,7 +25,7 @@ export function rejectExcessiveGrowth(head: Buffer, sizeBytes: number, growsMoun
 
 function rejectTooManyGroups(head: Buffer, sizeBytes: number): void {
   const groupBytes = head.readUInt32BE(XFS_BLOCKS_PER_GROUP) * head.readUInt32BE(XFS_BLOCK_BYTES);
-  const largest = MOST_XFS_GROUPS * groupBytes;
+  const largest = MAX_XFS_GROUPS * groupBytes;
   if (sizeBytes <= largest) return;
   throw new AppError(
     'invalid_argument',

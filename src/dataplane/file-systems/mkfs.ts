@@ -11,7 +11,7 @@ import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
 const BLKID_NOTHING = 2;
 
 /** Gives blank devices a file system. */
-export interface Formatter {
+export interface DeviceFormatter {
   /**
    * Returns the type of the file system that blkid finds, or null if the device is blank.
    * @throws `unavailable` if the device is unreadable
@@ -25,7 +25,7 @@ export interface Formatter {
 }
 
 /** Creates the formatter. It remembers on which devices mkfs still runs. */
-export function createFormatter(mounter: Pick<Mounter, 'readHead'>): Formatter {
+export function createFormatter(mounter: Pick<Mounter, 'readHead'>): DeviceFormatter {
   const formatting = new LongCommands('is being created (mkfs)');
   return {
     async probe(ctx: Ctx, device: string): Promise<string | null> {

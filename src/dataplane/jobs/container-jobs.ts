@@ -81,7 +81,7 @@ export class ContainerJobs implements Jobs {
         throw new AppError('unavailable', `the container ${name} has not started its work`);
       });
       await failPoint('before job program');
-      const { code, errors } = await unlessAborted(sockets.converse(job), ctx.signal);
+      const { code, errors } = await unlessAborted(sockets.run(job), ctx.signal);
       await failPoint('after job program');
       if (code === null) throw new AppError('unavailable', `the container ${name} was stopped or killed`);
       return { code, errors };

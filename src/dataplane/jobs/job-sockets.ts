@@ -44,7 +44,7 @@ export class JobSockets {
   }
 
   /** Starts the program, and resolves at its end. Rejects at once if a listener throws. */
-  async converse(job: Job): Promise<JobAnswer> {
+  async run(job: Job): Promise<JobAnswer> {
     const [control, output, errorOutput] = (await Promise.all(this.#connections)) as [Socket, Socket, Socket];
     const errors: string[] = [];
     let code: number | null = null;

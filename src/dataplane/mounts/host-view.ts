@@ -64,7 +64,7 @@ interface Directories {
 }
 
 /** Each change takes one or two steps. A limit, in case a step does not have its effect. */
-const MOST_STEPS = 100;
+const MAX_STEPS = 100;
 const STEP_MS = 5000;
 /** The pause after a step has failed, for example because the kernel is too old. */
 const RETRY_MS = 30_000;
@@ -192,7 +192,7 @@ export class HostView implements HostMounts {
     let host = seen;
     let differences: MountDifference[] = [];
     let reason = 'the mounts keep changing';
-    for (let step = 0; step < MOST_STEPS; step++) {
+    for (let step = 0; step < MAX_STEPS; step++) {
       if (this.#restartIfStateMoved(host)) return;
       const before = JSON.stringify(host);
       differences = compareTrees(host, { directory: directories.inPlugin, mounts: await readMounts() });

@@ -17,7 +17,7 @@ import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
 import { MissingDeviceError } from '../missing-device.js';
-import { readLine, hold, silentDeviceError, growInitiator, isHolding } from '../roles/role-client.js';
+import { readSocketLine, hold, silentDeviceError, growInitiator, isHolding } from '../roles/role-client.js';
 import type { MountPlaces } from './mountpoints.js';
 import { initiatorName, KEEPER_NAME } from '../roles/role-container.js';
 
@@ -164,7 +164,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     ...deviceRequests(life, ask),
     ...copyRequests(life, connect, socketOf(KEEPER_NAME)),
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
-      parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
+      parseAnswer(await readSocketLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
     connectWatcher: async () => (await connect(['watch'])).unref(),
     connectFreeze: (directory, marker) => connect(['freeze', directory, ...holdersOf(directory), marker]),
     thawLeftover: (ctx, marker, { device, type }) => ask(ctx, ['thaw', marker, device, type], done),
@@ -235,7 +235,7 @@ async function awaitEarlierUnmount(
 async function flush({ signal }: Ctx, request: () => Promise<net.Socket>): Promise<void> {
   while (!signal.aborted) {
     const socket = await request();
-    const answer = await unlessAborted(readLine(socket), signal).catch(() => null);
+    const answer = await unlessAborted(readSocketLine(socket), signal).catch(() => null);
     socket.destroy();
     if (answer === null || parseAnswer(answer) !== 'busy') return;
     await sleep(POLL_MS, signal);
@@ -282,7 +282,7 @@ function copyRequests(life: Ctx, connect: Connect, keeper: string): CopyRequests
         await Promise.race([closed, sleep(END_MS)]);
       };
       try {
-        const identity = parseAnswer(await inTime(ctx, 'lock', readLine(socket)));
+        const identity = parseAnswer(await inTime(ctx, 'lock', readSocketLine(socket)));
         return { identity, [Symbol.asyncDispose]: unlock };
       } catch (reason) {
         socket.destroy();
@@ -343,7 +343,7 @@ function askWith(connect: Connect): Ask {
   return async (ctx, request, use) => {
     const socket = await connect(request);
     try {
-      return await use(parseAnswer(await inTime(ctx, request[0] ?? '', readLine(socket))));
+      return await use(parseAnswer(await inTime(ctx, request[0] ?? '', readSocketLine(socket))));
     } finally {
       socket.destroy();
     }

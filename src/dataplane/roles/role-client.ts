@@ -178,7 +178,7 @@ function parseStatus(line: string, socketPath: string): RoleStatus {
  * Lets the role end the work that `hold` has requested.
  * @throws `unavailable` if the device does not answer; the role continues
  */
-export type Release = (ctx: Ctx) => Promise<void>;
+export type ReleaseHold = (ctx: Ctx) => Promise<void>;
 
 /** The codes at the start of the answers to `hold` and `grow`. */
 const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
@@ -202,7 +202,7 @@ export async function hold(
   socketPath: string,
   device: string,
   request: string,
-): Promise<Release | null> {
+): Promise<ReleaseHold | null> {
   for (let busy: AppError | null = null; ;) {
     const { answer, release } = await askHolder(ctx, socketPath, device, request).catch((reason: unknown) => {
       throw busy ?? reason;
@@ -231,10 +231,10 @@ async function askHolder({ signal }: Ctx, socketPath: string, device: string, re
     if (socket.bytesRead > MAX_ANSWER_BYTES) socket.destroy();
   });
   // Without such a container, the answer is empty.
-  const answered = readLine(socket);
+  const answered = readSocketLine(socket);
   socket.write(`${request}\n`);
   const answer = await ended(answered, signal);
-  const release: Release = (ctx) => {
+  const release: ReleaseHold = (ctx) => {
     socket.end();
     return ended(closed, ctx.signal);
   };
@@ -260,7 +260,7 @@ export async function growInitiator(ctx: Ctx, socketPath: string, bytes: number)
 }
 
 /** Returns the text up to the end of the line, or of the connection; empty if the connection fails. */
-export function readLine(socket: net.Socket): Promise<string> {
+export function readSocketLine(socket: net.Socket): Promise<string> {
   const { promise, resolve } = Promise.withResolvers<string>();
   let text = '';
   socket.setEncoding('utf8');

@@ -37,7 +37,8 @@ export async function observeTarget(
   const { status } = role;
   const hasOtherFile = file !== null && (status?.file ?? file) !== file;
   const isFileLost = !hasOtherFile && (await hasLostItsFile(options, replica, { status, served }));
-  const isDisturbed = isServing(status) && (await hasSecondWriter(options, replica, { file, backingBytes }));
+  const isWrittenByAnother =
+    isServing(status) && (await hasSecondWriter(options, replica, { file, backingBytes }));
   return {
     ...role,
     backingBytes,
@@ -46,7 +47,7 @@ export async function observeTarget(
     served,
     isFileLost,
     lastAccount: served.account,
-    lostAccount: [served.isLost, isFileLost, isDisturbed].includes(true) ? served.account : null,
+    lostAccount: [served.isLost, isFileLost, isWrittenByAnother].includes(true) ? served.account : null,
     asleep: sleepOf(sleepMarker, role, image),
   };
 }

@@ -5,7 +5,7 @@ import { release } from 'node:os';
 import path from 'node:path';
 import { isOlder } from '../engine-api.js';
 import { type Check, fail, ok, skip, warn } from './check.js';
-import { namesIn, readText } from './system-files.js';
+import { readDirectoryOrEmpty, readFileOrEmpty } from './system-files.js';
 
 /**
  * Checks that the cgroup controllers that Docker needs are mounted.
@@ -66,13 +66,15 @@ export async function checkLoopDevices(): Promise<Check> {
   const device = '/dev/loop-control';
   const control = judgeDevice('loop devices', device, 'loop', await openError(device));
   if (control.state !== 'ok') return control;
-  const nodes = namesIn('/dev').filter((name) => /^loop\d+$/.test(name));
-  const used = namesIn('/sys/block').filter((name) => existsSync(`/sys/block/${name}/loop/backing_file`));
+  const nodes = readDirectoryOrEmpty('/dev').filter((name) => /^loop\d+$/.test(name));
+  const used = readDirectoryOrEmpty('/sys/block').filter((name) =>
+    existsSync(`/sys/block/${name}/loop/backing_file`),
+  );
   return judgeLoop({
     nodes: nodes.length,
     free: nodes.filter((name) => !used.includes(name)).length,
     used: used.length,
-    grows: readText('/proc/self/mounts').includes(' /dev devtmpfs '),
+    grows: readFileOrEmpty('/proc/self/mounts').includes(' /dev devtmpfs '),
   });
 }
 

@@ -3,11 +3,11 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { attempt } from '../attempt.js';
 
 /** Returns the content of a file, or an empty text if it cannot be read. */
-export function readText(file: string): string {
+export function readFileOrEmpty(file: string): string {
   return attempt(() => readFileSync(file, 'utf8')) ?? '';
 }
 
 /** Returns the names in a directory, or none if it cannot be read. */
-export function namesIn(directory: string): string[] {
+export function readDirectoryOrEmpty(directory: string): string[] {
   return attempt(() => readdirSync(directory)) ?? [];
 }

@@ -92,22 +92,22 @@ export function createBackends(backends: ConfiguredBackends, log: Log): Backends
   );
   const reported = new Set<string>();
   /** Keys for a backend that is not configured. */
-  const homeless = new Map<string, KeyProblem>();
+  const withoutBackend = new Map<string, KeyProblem>();
   return {
     want(key, wanted) {
       const name = key.startsWith(CONSUL_SCHEME) ? 'consul' : 'etcd';
       const backend = backends[name];
       if (backend) backend.want(key, wanted);
-      else if (!wanted) homeless.delete(key);
+      else if (!wanted) withoutBackend.delete(key);
       else {
         const { source } = wanted;
         const problem = `a policy registers keys in ${name}, which is not configured: set its address, or change the policy`;
-        homeless.set(key, { source, problem });
+        withoutBackend.set(key, { source, problem });
         if (!reported.has(name)) log.warn({ key, source }, problem);
         reported.add(name);
       }
     },
-    problems: () => [...homeless.values(), ...configured.flatMap(({ backend }) => backend.problems())],
+    problems: () => [...withoutBackend.values(), ...configured.flatMap(({ backend }) => backend.problems())],
     complete(keep) {
       for (const { backend } of configured) backend.complete(keep);
     },

@@ -173,7 +173,12 @@ export interface PortOfSubject {
 }
 
 /** Builds the argument that policies get for an object, from its inspection. */
-export function subjectOf(kind: ObjectKind, id: string, inspect: Inspected, node: NodeOfSubject): Subject {
+export function policySubjectOf(
+  kind: ObjectKind,
+  id: string,
+  inspect: Inspected,
+  node: NodeOfSubject,
+): Subject {
   const common = { kind, id, name: nameOf(kind, id, inspect), labels: labelsOf(inspect), node, inspect };
   return kind === 'container' ? { ...common, container: containerOf(inspect) } : common;
 }

@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { CONSUL_SCHEME, consulKey, serviceIdOf } from '../backends/backend.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { State } from '../../cluster/state/state.js';
-import { keyOf } from '../../cluster/state/transaction.js';
+import { operationKey } from '../../cluster/state/transaction.js';
 import { connectStores, startRegistrator, type Stores } from './run.js';
 import type { StandaloneSettings } from './settings.js';
 
@@ -118,8 +118,8 @@ export function recordingState(state: State, changes: Changes): State {
     transact(_ctx, { then }) {
       for (const operation of then) {
         // The registrator's own records are not shown.
-        if (keyOf(operation).startsWith(keys.registry)) continue;
-        changes.set(keyOf(operation), 'put' in operation ? operation.value : null);
+        if (operationKey(operation).startsWith(keys.registry)) continue;
+        changes.set(operationKey(operation), 'put' in operation ? operation.value : null);
       }
       // With this revision, nobody waits for a watch to deliver the changes.
       return Promise.resolve({ ok: true, revision: 0 });

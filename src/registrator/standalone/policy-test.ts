@@ -13,7 +13,7 @@ import {
   type NodeOfSubject,
   type Policy,
   type PolicyDefinition,
-  subjectOf,
+  policySubjectOf,
 } from '../policies/policy.js';
 import { loadUserPolicy } from '../policies/user-policies.js';
 import { Sandbox } from '../policies/sandbox.js';
@@ -47,7 +47,7 @@ export async function testPolicy(test: PolicyTest): Promise<ReadonlyMap<string, 
     for (const object of objects) {
       const kind = kindOf(object, test.kind, policy);
       const id = asText(object['Id']) || asText(object['ID']) || asText(object['Name']);
-      const subject = subjectOf(kind, id, object, test.node);
+      const subject = policySubjectOf(kind, id, object, test.node);
       const say = (text: string) => {
         test.remark(`${kind} ${subject.name}: ${text}`);
       };

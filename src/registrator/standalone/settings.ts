@@ -55,12 +55,12 @@ const schema = z
     LISTEN: text((value) => (value === 'none' ? null : listenAddress(value))),
   } satisfies Record<SettingName, z.ZodType<unknown, string>>)
   .superRefine((values, context) => {
-    const complain = (setting: SettingName, message: string, wrong: boolean) => {
+    const addIssue = (setting: SettingName, message: string, wrong: boolean) => {
       if (wrong) context.addIssue({ code: 'custom', path: [setting], message });
     };
     const given = values.ETCD_ENDPOINTS ?? [];
     const secure = given.filter((url) => url.startsWith('https:')).length;
-    complain(
+    addIssue(
       'ETCD_ENDPOINTS',
       'must be either all http or all https URLs',
       secure > 0 && secure < given.length,
@@ -71,13 +71,13 @@ const schema = z
       ['CONSUL_CERT_FILE', 'CONSUL_KEY_FILE'],
     ] as const;
     for (const [one, other] of pairs)
-      complain(one, `${one} and ${other} must be set together`, !values[one] !== !values[other]);
-    complain(
+      addIssue(one, `${one} and ${other} must be set together`, !values[one] !== !values[other]);
+    addIssue(
       'ETCD_CERT_FILE',
       'ETCD_CERT_FILE needs ETCD_CA_FILE, the CA certificate that the server certificate of etcd is signed with',
       values.ETCD_CERT_FILE !== undefined && values.ETCD_CA_FILE === undefined,
     );
-    complain(
+    addIssue(
       'ETCD_ENDPOINTS',
       'ETCD_ENDPOINTS is none, and CONSUL_ADDRESS is not set, so there is no registry: set one of them',
       values.ETCD_ENDPOINTS?.length === 0 && values.CONSUL_ADDRESS === undefined,

@@ -23,11 +23,11 @@ export const whereabouts = z.object({
 });
 
 /** The names and networks of a container, which decide what an address in its labels means. */
-export type Whereabouts = z.infer<typeof whereabouts>;
+export type NetworkIdentity = z.infer<typeof whereabouts>;
 
 /** The container whose label has an address, and the way to find its ports. */
 export interface AddressOwner {
-  readonly container: Whereabouts;
+  readonly container: NetworkIdentity;
   readonly find: FindEndpoint;
 }
 
@@ -102,12 +102,12 @@ export function translateAddress(text: string, owner: AddressOwner, nameCheck: N
 }
 
 /** `gate` for `gate.NETWORK`. Any other name stays. */
-function withoutNetwork(name: string, { networks }: Whereabouts): string {
+function withoutNetwork(name: string, { networks }: NetworkIdentity): string {
   const network = networks.find((one) => name.endsWith(`.${one}`));
   return network === undefined ? name : name.slice(0, -network.length - 1);
 }
 
-function isOwn({ name, isPortWritten }: Address, container: Whereabouts): boolean {
+function isOwn({ name, isPortWritten }: Address, container: NetworkIdentity): boolean {
   const short = withoutNetwork(name, container);
   if (short !== name && container.names.includes(short)) return true;
   // A container may also have its public name. Without a port, that means the way through Traefik.
@@ -117,7 +117,7 @@ function isOwn({ name, isPortWritten }: Address, container: Whereabouts): boolea
 
 function warningAbout(
   address: Address,
-  container: Whereabouts,
+  container: NetworkIdentity,
 ): Pick<Translation, 'warning' | 'isAmbiguous'> {
   const { name } = address;
   if (LOCAL_HOSTS.includes(name) || isLoopback(name))
@@ -139,7 +139,7 @@ function warningAbout(
 }
 
 /** For the address of another container on the same host. */
-function remedyFor({ name, port, isPortWritten }: Address, { hostAddress }: Whereabouts): string {
+function remedyFor({ name, port, isPortWritten }: Address, { hostAddress }: NetworkIdentity): string {
   if (port === undefined || hostAddress === '')
     return 'publish the port of that container, and write the address of its host with the published port';
   const written = isPortWritten ? hostPort(name, Number(port)) : name;

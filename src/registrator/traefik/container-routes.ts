@@ -39,11 +39,11 @@ export const publishedContainer = whereabouts.extend({
 export type PublishedContainer = z.infer<typeof publishedContainer>;
 
 /** The protocols for which Traefik has routers. */
-export type Protocol = 'http' | 'tcp' | 'udp';
+export type RouterProtocol = 'http' | 'tcp' | 'udp';
 
 /** One router, service, middleware or certificate store of a container. */
 export interface Definition {
-  readonly protocol: Protocol | 'tls';
+  readonly protocol: RouterProtocol | 'tls';
   readonly kind: 'routers' | 'services' | 'middlewares' | 'stores';
   readonly name: string;
   /** As in Traefik's file; for a service, without its servers. */
@@ -125,7 +125,7 @@ function named(section: unknown, kind: Definition['kind']): [string, JsonObject]
 }
 
 /** A container whose labels are all for TCP or UDP gets nothing for HTTP. */
-function protocolsOf(tree: JsonObject): Protocol[] {
+function protocolsOf(tree: JsonObject): RouterProtocol[] {
   const others = (['tcp', 'udp'] as const).filter((protocol) => protocol in tree);
   return 'http' in tree || !others.some((protocol) => needsService(tree[protocol]))
     ? ['http', ...others]
@@ -137,7 +137,7 @@ const needsService = (section: unknown) =>
 
 interface Context extends AddressOwner {
   readonly container: Container;
-  readonly protocol: Protocol;
+  readonly protocol: RouterProtocol;
 }
 
 function addMiddleware(routes: ContainerRoutes, context: Context, name: string, given: JsonObject): void {

@@ -7,7 +7,14 @@
 import { asObject, type JsonObject } from '../../lib/json.js';
 import { few } from '../../lib/text.js';
 import { type Definition, hasMiddlewares } from './container-routes.js';
-import { MAX_CHAIN, type Member, membersOf, Names, type RoutedContainer, withReferences } from './names.js';
+import {
+  MAX_CHAIN,
+  type VariantMember,
+  membersOf,
+  Names,
+  type RoutedContainer,
+  withReferences,
+} from './names.js';
 import { type ReferenceKind, standInFor, standInNames } from './stand-ins.js';
 import type { Version } from './versions.js';
 import { conflictsOf, describe, type MergeProblem, missingServers } from './merge-problems.js';
@@ -36,7 +43,7 @@ export function mergeRoutes(containers: readonly RoutedContainer[], version: Ver
 }
 
 /** Adds one entry for the members of a variant. Its settings come from a member whose container serves, if there is one. */
-function addVariant(variant: readonly Member[], names: Names, draft: Draft): void {
+function addVariant(variant: readonly VariantMember[], names: Names, draft: Draft): void {
   const chosen = variant.find(({ definition }) => definition.isStandby !== true) ?? variant[0];
   if (!chosen) return;
   const resolved = refusalFor(chosen, names, draft) ?? resolveReferences(chosen, names, draft);
@@ -69,7 +76,7 @@ class Draft {
     return name;
   }
 
-  report({ container }: Member, problem: string): void {
+  report({ container }: VariantMember, problem: string): void {
     this.problems.push({ object: container.object, problem, expected: false });
   }
 
@@ -88,7 +95,7 @@ function toObject(map: ReadonlyMap<string, unknown>): object {
  * Replaces a middleware that Traefik cannot build with one that refuses all requests. Returns null for all other definitions.
  * Traefik cannot build a middleware without settings, or a chain that is too long.
  */
-function refusalFor(member: Member, names: Names, draft: Draft): JsonObject | null {
+function refusalFor(member: VariantMember, names: Names, draft: Draft): JsonObject | null {
   const { definition } = member;
   if (definition.kind !== 'middlewares') return null;
   const isTooLong = names.lengthOf(member) > MAX_CHAIN;
@@ -102,7 +109,7 @@ function refusalFor(member: Member, names: Names, draft: Draft): JsonObject | nu
 }
 
 /** Returns the member's settings, in which each reference has its final name. A missing or ambiguous one gets a stand-in. */
-function resolveReferences(member: Member, names: Names, draft: Draft): JsonObject {
+function resolveReferences(member: VariantMember, names: Names, draft: Draft): JsonObject {
   const { definition } = member;
   return withReferences(definition, (kind, name) => {
     const found = names.resolve(member, kind, name);
@@ -126,8 +133,8 @@ function resolveReferences(member: Member, names: Names, draft: Draft): JsonObje
 /** Adds the servers of all members of a variant to the settings of their service, with a health check that fits all of them. */
 function withServers(
   settings: JsonObject,
-  chosen: Member,
-  variant: readonly Member[],
+  chosen: VariantMember,
+  variant: readonly VariantMember[],
   draft: Draft,
 ): JsonObject {
   const servers = variant.flatMap(({ definition: { server } }) => (server ? [server] : []));
@@ -149,7 +156,7 @@ function withServers(
  * Sets the published port in the health check of a service. Traefik checks all servers at one port, or each at its own serving port.
  * Returns null if neither fits the containers.
  */
-function healthCheckOf(given: unknown, variant: readonly Member[]): unknown {
+function healthCheckOf(given: unknown, variant: readonly VariantMember[]): unknown {
   const checks = variant.flatMap(({ definition: { check } }) => (check ? [check] : []));
   const [port, ...otherPorts] = new Set(checks.map((check) => check.port));
   if (port === undefined) return given;

@@ -16,7 +16,7 @@ import { type RunFile, openRunFile, replaceFile, type RunDirectory } from '../ru
 import { PRESENCE, traefik, type TraefikConfig } from '../policies/built-in/traefik.js';
 import type { Policy } from '../policies/policy.js';
 import { policyName } from '../policies/user-policies.js';
-import type { Problem } from '../problems.js';
+import type { RegistrationProblem } from '../problems.js';
 import { publishedContainer, routesOf } from './container-routes.js';
 import { mergeRoutes } from './document.js';
 import type { RoutedContainer } from './names.js';
@@ -102,7 +102,7 @@ export class TraefikFiles {
     }
   }
 
-  problems(): Problem[] {
+  problems(): RegistrationProblem[] {
     return [...this.#files.values()].flatMap((file) => file.problems);
   }
 
@@ -131,7 +131,7 @@ interface ReadContainer extends RoutedContainer {
 
 class TraefikFile {
   readonly version: Version;
-  problems: readonly Problem[] = [];
+  problems: readonly RegistrationProblem[] = [];
   readonly #instance: string;
   readonly #options: TraefikFilesOptions;
   readonly #limits: typeof LIMITS;
@@ -274,7 +274,7 @@ class TraefikFile {
     return found ? `${String(found.ino)} ${String(found.mtimeMs)} ${String(found.size)}` : 'missing';
   }
 
-  #setProblems(all: readonly Omit<Problem, 'policy'>[]): void {
+  #setProblems(all: readonly Omit<RegistrationProblem, 'policy'>[]): void {
     const found = [...Map.groupBy(all, ({ object }) => object).values()].flatMap((ofOne) =>
       ofOne.toSorted((a, b) => Number(a.expected) - Number(b.expected)).slice(0, MAX_PROBLEMS),
     );

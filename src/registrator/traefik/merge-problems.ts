@@ -1,7 +1,7 @@
 /** Finds the problems that only show when the routes of all containers are seen together. Pure functions. */
 import { quote } from '../../lib/text.js';
 import type { Definition } from './container-routes.js';
-import { keyOf, type Member, type Names, referencesOf } from './names.js';
+import { definitionKey, type VariantMember, type Names, referencedNamesOf } from './names.js';
 
 /** A problem that one container has because of the routes of all. */
 export interface MergeProblem {
@@ -18,10 +18,10 @@ export function describe({ kind, name }: Pick<Definition, 'kind' | 'name'>): str
   return `the ${singular} ${quote(name)}`;
 }
 
-const variantKeyOf = ({ definition, variant }: Member) => `${keyOf(definition)} ${variant}`;
+const variantKeyOf = ({ definition, variant }: VariantMember) => `${definitionKey(definition)} ${variant}`;
 
 /** Reports the services without a server that something refers to. Their own containers cannot know whether anything does. */
-export function missingServers(members: readonly Member[], names: Names): MergeProblem[] {
+export function missingServers(members: readonly VariantMember[], names: Names): MergeProblem[] {
   const lacking = members.filter(({ definition }) => definition.unreachable);
   if (lacking.length === 0) return [];
   const usersOfServices = findUsersOfServices(members, names);
@@ -39,10 +39,10 @@ export function missingServers(members: readonly Member[], names: Names): MergeP
 }
 
 /** Returns the members that refer to each service, by `variantKeyOf`. */
-function findUsersOfServices(members: readonly Member[], names: Names): Map<string, Member[]> {
-  const found = new Map<string, Member[]>();
+function findUsersOfServices(members: readonly VariantMember[], names: Names): Map<string, VariantMember[]> {
+  const found = new Map<string, VariantMember[]>();
   for (const user of members) {
-    const references = referencesOf(user.definition).filter(({ kind }) => kind === 'services');
+    const references = referencedNamesOf(user.definition).filter(({ kind }) => kind === 'services');
     const services = references.flatMap(({ kind, name }) => names.resolve(user, kind, name));
     for (const key of services.map(variantKeyOf)) {
       const users = found.get(key) ?? [];
@@ -57,7 +57,7 @@ function findUsersOfServices(members: readonly Member[], names: Names): Map<stri
  * Explains what happens to a name that cannot stay as it is, because it has several variants, or because a file of the user has it.
  * @param variants the members of one name, grouped by variant
  */
-export function conflictsOf(variants: readonly (readonly Member[])[], names: Names): MergeProblem[] {
+export function conflictsOf(variants: readonly (readonly VariantMember[])[], names: Names): MergeProblem[] {
   const oneOfEach = variants.flatMap((variant) => variant.slice(0, 1));
   const [first] = oneOfEach;
   if (first && names.isReserved(first)) {
@@ -74,7 +74,7 @@ export function conflictsOf(variants: readonly (readonly Member[])[], names: Nam
 }
 
 /** Returns a text that is equal for routers that compete for the same requests. */
-function matchedRequestsOf({ definition: { settings } }: Member): string {
+function matchedRequestsOf({ definition: { settings } }: VariantMember): string {
   return JSON.stringify([settings['rule'], settings['entryPoints'], settings['priority'], 'tls' in settings]);
 }
 
@@ -82,7 +82,7 @@ function matchedRequestsOf({ definition: { settings } }: Member): string {
  * Explains what happens to one of several variants of a name.
  * @param rival another variant that matches the same requests
  */
-function conflictOf(member: Member, rival: Member | undefined, names: Names): MergeProblem {
+function conflictOf(member: VariantMember, rival: VariantMember | undefined, names: Names): MergeProblem {
   const { definition, container } = member;
   const wrong = (problem: string) => ({ object: container.object, problem, expected: false });
   const differs = `${describe(definition)} differs from that of ${rival?.container.object ?? 'another container'}`;

@@ -21,20 +21,20 @@ export interface RoutedContainer {
 }
 
 /** One container's definition of a name. */
-export interface Member {
+export interface VariantMember {
   readonly container: RoutedContainer;
   readonly definition: Definition;
   /** Equal for members of one name that become one definition. */
   variant: string;
-  /** Its container's members, by `keyOf`. */
-  readonly siblings: ReadonlyMap<string, Member>;
+  /** Its container's members, by `definitionKey`. */
+  readonly siblings: ReadonlyMap<string, VariantMember>;
 }
 
 /** Traefik needs minutes for a few chains that each name the next one twice. */
 export const MAX_CHAIN = 200;
 
 /** Returns a text that is equal for all definitions of one name. */
-export const keyOf = ({ protocol, kind, name }: Pick<Definition, 'protocol' | 'kind' | 'name'>) =>
+export const definitionKey = ({ protocol, kind, name }: Pick<Definition, 'protocol' | 'kind' | 'name'>) =>
   `${protocol} ${kind} ${name}`;
 const digestOf = (value: unknown) => hash('sha1', JSON.stringify(value));
 
@@ -51,11 +51,11 @@ function firstVariantOf(definition: Definition, node: string): string {
 }
 
 /** All definitions of all containers. */
-export function membersOf(containers: readonly RoutedContainer[]): Member[] {
+export function membersOf(containers: readonly RoutedContainer[]): VariantMember[] {
   return containers.flatMap((container) => {
-    const siblings = new Map<string, Member>();
+    const siblings = new Map<string, VariantMember>();
     for (const definition of container.definitions)
-      siblings.set(keyOf(definition), {
+      siblings.set(definitionKey(definition), {
         container,
         definition,
         variant: firstVariantOf(definition, container.node),
@@ -67,24 +67,27 @@ export function membersOf(containers: readonly RoutedContainer[]): Member[] {
 
 /** The members of each name, and what references mean. */
 export class Names {
-  readonly #members: ReadonlyMap<string, readonly Member[]>;
+  readonly #members: ReadonlyMap<string, readonly VariantMember[]>;
   /** Names that labels use with `@file`: they belong to another file of the user, which Traefik merges with ours. */
   readonly #reserved = new Set<string>();
   /** By name, and by name and host: one member of each variant. */
-  readonly #choices = new Map<string, Map<string, readonly Member[]>>();
+  readonly #choices = new Map<string, Map<string, readonly VariantMember[]>>();
   /** By name: the names that may have to be separated when its variants change. */
   readonly #dependents = new Map<string, Set<string>>();
-  readonly #lengths = new Map<Member, number>();
+  readonly #lengths = new Map<VariantMember, number>();
   /** By name, if its middlewares differ in type and a container without one uses it: one member of each type. */
-  readonly #rivals = new Map<string, readonly Member[]>();
+  readonly #rivals = new Map<string, readonly VariantMember[]>();
 
-  constructor(members: readonly Member[]) {
-    this.#members = Map.groupBy(members, ({ definition }) => keyOf(definition));
+  constructor(members: readonly VariantMember[]) {
+    this.#members = Map.groupBy(members, ({ definition }) => definitionKey(definition));
     const depend = (dependent: string, on: string) =>
       this.#dependents.set(on, (this.#dependents.get(on) ?? new Set([on])).add(dependent));
     for (const { definition } of members)
-      for (const { kind, name } of referencesOf(definition)) {
-        const [from, to] = [keyOf(definition), keyOf({ protocol: definition.protocol, kind, name })];
+      for (const { kind, name } of referencedNamesOf(definition)) {
+        const [from, to] = [
+          definitionKey(definition),
+          definitionKey({ protocol: definition.protocol, kind, name }),
+        ];
         depend(from, to);
         if (kind === 'services') depend(to, from);
         if (name.endsWith('@file')) this.#reserved.add(to.slice(0, -'@file'.length));
@@ -99,16 +102,16 @@ export class Names {
   }
 
   /** True if references from other containers are refused, because middlewares of different types have this name. */
-  isContested({ definition }: Member): boolean {
-    return this.#rivals.has(keyOf(definition));
+  isContested({ definition }: VariantMember): boolean {
+    return this.#rivals.has(definitionKey(definition));
   }
 
-  isReserved({ definition }: Member): boolean {
-    return this.#reserved.has(keyOf(definition));
+  isReserved({ definition }: VariantMember): boolean {
+    return this.#reserved.has(definitionKey(definition));
   }
 
   /** The members, grouped by name, and within each name by variant. */
-  all(): Member[][][] {
+  all(): VariantMember[][][] {
     return [...this.#members.values()].map(byVariant);
   }
 
@@ -132,8 +135,8 @@ export class Names {
   }
 
   /** What a reference can mean, one member of each variant: that of the same container, else of its host, else of any host. */
-  resolve(from: Member, kind: Definition['kind'], name: string): readonly Member[] {
-    const key = keyOf({ protocol: from.definition.protocol, kind, name });
+  resolve(from: VariantMember, kind: Definition['kind'], name: string): readonly VariantMember[] {
+    const key = definitionKey({ protocol: from.definition.protocol, kind, name });
     const own = from.siblings.get(key);
     if (own) return [own];
     // An `sso` that only compresses must not replace the `sso` that asks for a login, not even on its own host.
@@ -144,13 +147,13 @@ export class Names {
   }
 
   /** How many middlewares a chain stands for, itself included. 1 for any other definition. */
-  lengthOf(member: Member, depth = 0): number {
+  lengthOf(member: VariantMember, depth = 0): number {
     if (!('chain' in member.definition.settings)) return 1;
     const known = depth > MAX_CHAIN ? Infinity : this.#lengths.get(member);
     if (known !== undefined) return known;
     // The chain counts as endless until its length is known. So a chain that contains itself ends the recursion, and stays endless.
     this.#lengths.set(member, Infinity);
-    const parts = referencesOf(member.definition).flatMap(({ kind, name }) =>
+    const parts = referencedNamesOf(member.definition).flatMap(({ kind, name }) =>
       this.resolve(member, kind, name).slice(0, 1),
     );
     const length = parts.reduce((sum, part) => sum + this.lengthOf(part, depth + 1), 1);
@@ -159,19 +162,19 @@ export class Names {
   }
 
   /** True for a middleware that redirects, and for a chain or a router that has one. */
-  redirects(member: Member): boolean {
+  redirects(member: VariantMember): boolean {
     const { settings } = member.definition;
     if ('redirectScheme' in settings || 'redirectRegex' in settings) return true;
     if (this.lengthOf(member) > MAX_CHAIN) return false;
-    return referencesOf(member.definition).some(({ kind, name }) => {
+    return referencedNamesOf(member.definition).some(({ kind, name }) => {
       const [middleware] = kind === 'middlewares' ? this.resolve(member, kind, name) : [];
       return middleware !== undefined && this.redirects(middleware);
     });
   }
 
   /** The name in Traefik's file: the name itself, or with the variant's hash after a dot. No label can define a name with a dot. */
-  finalName({ definition, variant }: Member): string {
-    const key = keyOf(definition);
+  finalName({ definition, variant }: VariantMember): string {
+    const key = definitionKey(definition);
     const variants = this.#variantsOf(key);
     if (variants.length === 1 && !this.#reserved.has(key)) return definition.name;
     // An attacker can search for settings whose hash starts like that of another variant. Then the names have the whole hash.
@@ -180,8 +183,8 @@ export class Names {
     return `${definition.name}.${isShared ? variant : short}`;
   }
 
-  #variantsOf(key: string, node?: string): readonly Member[] {
-    const choices = this.#choices.get(key) ?? new Map<string, readonly Member[]>();
+  #variantsOf(key: string, node?: string): readonly VariantMember[] {
+    const choices = this.#choices.get(key) ?? new Map<string, readonly VariantMember[]>();
     const known = choices.get(node ?? '');
     if (known) return known;
     const members = (this.#members.get(key) ?? []).filter(
@@ -192,28 +195,28 @@ export class Names {
     return found;
   }
 
-  #referencedVariants(member: Member): string {
-    const meanings = referencesOf(member.definition).map(({ kind, name }) =>
+  #referencedVariants(member: VariantMember): string {
+    const meanings = referencedNamesOf(member.definition).map(({ kind, name }) =>
       this.resolve(member, kind, name),
     );
     return meanings.map((found) => (found.length === 1 ? found[0]?.variant : '')).join();
   }
 }
 
-/** The middlewares that a definition names, by `keyOf`. */
-function middlewareKeysOf({ definition }: Member): string[] {
-  return referencesOf(definition).flatMap(({ kind, name }) =>
-    kind === 'middlewares' ? keyOf({ protocol: definition.protocol, kind, name }) : [],
+/** The middlewares that a definition names, by `definitionKey`. */
+function middlewareKeysOf({ definition }: VariantMember): string[] {
+  return referencedNamesOf(definition).flatMap(({ kind, name }) =>
+    kind === 'middlewares' ? definitionKey({ protocol: definition.protocol, kind, name }) : [],
   );
 }
 
 /** The middlewares that a definition names, but that its own container does not define. */
-function borrowedMiddlewaresOf(member: Member): string[] {
+function borrowedMiddlewaresOf(member: VariantMember): string[] {
   return middlewareKeysOf(member).filter((key) => !member.siblings.has(key));
 }
 
 /** The middlewares that may decide who gets in, and the chains that may lead to one. Those of other providers are unknown. */
-function protectingMiddlewares(members: readonly Member[]): Set<Member> {
+function protectingMiddlewares(members: readonly VariantMember[]): Set<VariantMember> {
   const found = new Set(members.filter(({ definition }) => mayProtect(definition.type ?? '')));
   const uses = members
     .filter(({ definition }) => definition.type === 'chain')
@@ -222,19 +225,19 @@ function protectingMiddlewares(members: readonly Member[]): Set<Member> {
   const byPart = Map.groupBy(uses, ({ chain, key }) => chain.siblings.get(key) ?? key);
   // This loop also visits the chains that it adds.
   for (const member of found)
-    for (const part of [member, keyOf(member.definition)]) {
+    for (const part of [member, definitionKey(member.definition)]) {
       for (const { chain } of byPart.get(part) ?? []) found.add(chain);
       byPart.delete(part);
     }
   return found;
 }
 
-function byVariant(members: readonly Member[]): Member[][] {
+function byVariant(members: readonly VariantMember[]): VariantMember[][] {
   return [...Map.groupBy(members, ({ variant }) => variant).values()];
 }
 
 /** The routers of its own container that lead to a service. */
-function routersOf({ definition, siblings }: Member): Member[] {
+function routersOf({ definition, siblings }: VariantMember): VariantMember[] {
   return [...siblings.values()].filter(
     ({ definition: { protocol, kind, settings, isIncidental } }) =>
       kind === 'routers' &&
@@ -248,13 +251,18 @@ function routersOf({ definition, siblings }: Member): Member[] {
  * Groups services with equal settings by their routers. Services with different routers stay together in two cases: on one host,
  * as for the Docker provider, unless two different routers have the same name; and if only one group has routers at all.
  */
-function byRouters(equal: readonly Member[]): Map<string, Member[]> {
+function byRouters(equal: readonly VariantMember[]): Map<string, VariantMember[]> {
   if (equal.length < 2 || equal[0]?.definition.kind !== 'services') return new Map();
   const alike = Map.groupBy(equal, (service) =>
     [...new Set(routersOf(service).map(({ variant }) => variant))].toSorted().join(),
   );
   if (alike.size - Number(alike.has('')) < 2) return new Map();
-  const groups: { key: string; members: Member[]; nodes: Set<string>; routers: Map<string, string> }[] = [];
+  const groups: {
+    key: string;
+    members: VariantMember[];
+    nodes: Set<string>;
+    routers: Map<string, string>;
+  }[] = [];
   // Those without routers come last, so that they join no two groups.
   for (const [key, members] of [...alike].toSorted(([a], [b]) => (a < b ? 1 : -1))) {
     const nodes = [...new Set(members.map(({ container }) => container.node))];
@@ -309,7 +317,7 @@ export interface Reference {
 const references = new WeakMap<Definition, readonly Reference[]>();
 
 /** The services and middlewares that a definition names. */
-export function referencesOf(definition: Definition): readonly Reference[] {
+export function referencedNamesOf(definition: Definition): readonly Reference[] {
   const known = references.get(definition);
   if (known) return known;
   const found: Reference[] = [];

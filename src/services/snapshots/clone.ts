@@ -24,7 +24,7 @@ import type { VolumeDeps } from '../../volumes/deps.js';
 import { mustFileSystemGrow, withGrownReplica, withReplacedData } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, replicaOf } from '../../volumes/records/volume.js';
-import { CLONE_OPERATION, originOf } from '../../volumes/requests/cloning.js';
+import { CLONE_OPERATION, splitOrigin } from '../../volumes/requests/cloning.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import { checkScheduleOfNewVolume } from './schedule-limits.js';
 import { missingSnapshotError, type SnapshotService } from './snapshot-service.js';
@@ -120,7 +120,7 @@ function temporaryName({ parameters }: Clone): string {
 
 const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => {
   const { operations, records, snapshots, store } = deps;
-  const { volume: originName, snapshot } = originOf(volume.from);
+  const { volume: originName, snapshot } = splitOrigin(volume.from);
   rejectIfTooManyVolumes(deps, volume);
   const name = temporaryName(clone);
   const isTaken = async () => (await store.snapshots.list(origin)).some((one) => one.name === name);
@@ -154,7 +154,7 @@ async function rejectLongHold(ctx: Ctx, { snapshots }: CloneDeps, origin: string
 }
 
 function originGoneError({ from }: VolumeRecord): AppError {
-  return new AppError('not_found', `volume ${originOf(from).volume} was removed meanwhile`);
+  return new AppError('not_found', `volume ${splitOrigin(from).volume} was removed meanwhile`);
 }
 
 const copy: CloneStep = async (ctx, deps, clone, pending) => {
@@ -188,7 +188,7 @@ async function findSource(
   clone: Clone,
   { volume, origin }: PendingClone,
 ): Promise<Snapshot> {
-  const { volume: originName, snapshot: name = temporaryName(clone) } = originOf(volume.from);
+  const { volume: originName, snapshot: name = temporaryName(clone) } = splitOrigin(volume.from);
   const source = (await store.snapshots.list(origin)).find((one) => one.name === name);
   if (source !== undefined) return source;
   const isGone = records.volume(originName)?.id !== origin.volumeId;

@@ -4,7 +4,7 @@
  */
 
 /** A check this soon after a change settles nothing: a program that has opened a file, for example, may not have used it yet. */
-const CALM_MS = 5000;
+const SETTLE_MS = 5000;
 
 /** Tracks which volumes are settled, and when each has last changed. */
 export class Changes {
@@ -37,7 +37,7 @@ export class Changes {
     const lastChange = () => Math.max(this.#allChangedAt, this.#changedAt.get(name) ?? -Infinity);
     const before = lastChange();
     this.#settled.delete(name);
-    if (performance.now() - before < CALM_MS) return null;
+    if (performance.now() - before < SETTLE_MS) return null;
     return (fingerprint) => {
       if (lastChange() === before) this.#settled.set(name, fingerprint);
     };

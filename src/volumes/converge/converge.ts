@@ -153,8 +153,8 @@ export class Converger {
     const volume = await this.#readVolume(ctx, name);
     if (!volume) return null;
     const [stored, used] = await Promise.all([
-      this.storing.look(ctx, volume, options),
-      this.using.look(ctx, volume),
+      this.storing.observe(ctx, volume, options),
+      this.using.observe(ctx, volume),
     ]);
     const { device, mount } = used;
     const wanted = wantedOf(this.#deps, name, chooseAccess(this.#deps, volume, device));

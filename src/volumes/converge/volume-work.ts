@@ -10,7 +10,7 @@ import { explainTimeout, isDuplicateNode, rejectIfDuplicateNode } from '../volum
 import { DeadDeviceError } from '../using/dead-devices.js';
 import { Changes } from './changes.js';
 import type { Converger } from './converge.js';
-import { explainMissingData, type Problem } from '../storing/data-problems.js';
+import { explainMissingData, type DataProblem } from '../storing/data-problems.js';
 import type { ConvergeOptions } from './situation.js';
 
 /**
@@ -31,7 +31,7 @@ export class VolumeWork {
   /** Volume name -> when it was last mounted, by the monotonic clock. */
   readonly #mountedAt = new Map<string, number>();
   /** Volume name -> why its last convergence failed, or another current problem. */
-  readonly problems = new Map<string, Problem>();
+  readonly problems = new Map<string, DataProblem>();
   /** Volume name -> number of Docker's mounts that have arrived and have no answer yet. */
   readonly #pendingMounts = new Map<string, number>();
 

@@ -22,7 +22,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
-import type { ListedVolume, VolumeService, VolumeView } from '../requests/volume-service.js';
+import type { VolumeListEntry, VolumeService, VolumeView } from '../requests/volume-service.js';
 import { z } from 'zod';
 import { quote } from '../../lib/text.js';
 import { parseVolumeName } from '../records/volume.js';
@@ -50,7 +50,7 @@ function timeoutOf(path: string): number {
 }
 
 /** Creates the handler for all calls of the protocol. */
-export function createRouter(deps: RouterDeps): Express {
+export function createDriverRouter(deps: RouterDeps): Express {
   const app = express();
   app.disable('x-powered-by').disable('etag').enable('case sensitive routing').enable('strict routing');
   // Accepts any Content-Type, because engines send none.
@@ -286,7 +286,7 @@ function readOptions(body: Readonly<Record<string, unknown>>): Readonly<Record<s
   return Object.fromEntries(entries);
 }
 
-function toListed(view: ListedVolume): VolumeMessage {
+function toListed(view: VolumeListEntry): VolumeMessage {
   return { Name: view.name, Mountpoint: view.mountpoint, CreatedAt: view.createdAt };
 }
 

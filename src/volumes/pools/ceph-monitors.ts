@@ -20,7 +20,7 @@ export interface CephMonitorsDeps {
   readonly records: Pick<VolumeRecords, 'cephPools' | 'volumes'>;
   readonly ceph: Pick<CephClient, 'awaitAnswer'>;
   /** Gives the monitors of the pool to the initiator of a volume, if one runs on this host. */
-  readonly tellInitiator: (ctx: Ctx, volumeId: string, pool: CephPool) => Promise<void>;
+  readonly updateInitiator: (ctx: Ctx, volumeId: string, pool: CephPool) => Promise<void>;
 }
 
 const RETRY_MS = 10_000;
@@ -37,13 +37,13 @@ export async function followMonitors(life: Ctx, deps: CephMonitorsDeps, retryMs 
       const ctx = { ...life, signal };
       const work = cephPools
         .pools()
-        .flatMap((pool) => [tellInitiators(ctx, deps, pool, retryMs), follow(ctx, deps, pool, retryMs)]);
+        .flatMap((pool) => [updateInitiators(ctx, deps, pool, retryMs), follow(ctx, deps, pool, retryMs)]);
       await Promise.all([...work, untilAborted(signal)]);
     }, life.signal);
   }
 }
 
-async function tellInitiators(
+async function updateInitiators(
   ctx: Ctx,
   deps: CephMonitorsDeps,
   pool: CephPool,
@@ -51,7 +51,7 @@ async function tellInitiators(
 ): Promise<void> {
   const volumes = deps.records.volumes().filter((volume) => activeReplica(volume).pool === pool.name);
   await Promise.all(
-    volumes.map(({ id }) => untilDone(ctx, pool, retryMs, () => deps.tellInitiator(ctx, id, pool))),
+    volumes.map(({ id }) => untilDone(ctx, pool, retryMs, () => deps.updateInitiator(ctx, id, pool))),
   );
 }
 

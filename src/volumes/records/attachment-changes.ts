@@ -24,10 +24,10 @@ export function evictFrom(
     volume,
     volumeId,
     epoch,
-    unmadeIn,
+    incompleteIn,
     isLost,
-  }: Pick<EvictionRecord, 'volume' | 'volumeId' | 'epoch' | 'unmadeIn' | 'isLost'>,
+  }: Pick<EvictionRecord, 'volume' | 'volumeId' | 'epoch' | 'incompleteIn' | 'isLost'>,
 ): RecordedChange {
-  const eviction: EvictionRecord = { schema: 1, volume, volumeId, epoch, unmadeIn, isLost };
+  const eviction: EvictionRecord = { schema: 1, volume, volumeId, epoch, incompleteIn, isLost };
   return { put: keys.eviction(node, volumeId), value: records.eviction.encode(eviction) };
 }

@@ -21,7 +21,7 @@ import { isBookkeeping, replicaOn } from './volume.js';
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
 /** Returns what users have set for a host. An unreadable record counts as empty, so that the host still gets volumes. */
-export function settingsOf(cache: Pick<RecordCache, 'get'>, node: string): NodeSettingsRecord {
+export function nodeSettingsOf(cache: Pick<RecordCache, 'get'>, node: string): NodeSettingsRecord {
   const entry = cache.get(keys.nodeSettings(node));
   return (entry && records.nodeSettings.decodeOrNull(entry)) ?? nothingSet;
 }
@@ -117,7 +117,7 @@ export class KnownVolumes {
   unreadableVolumes(): UnreadableVolume[] {
     return this.cache.list(keys.volumes).flatMap((entry) => {
       try {
-        decode(records.volume, entry);
+        decodeCached(records.volume, entry);
         return [];
       } catch (reason) {
         const name = entry.key.slice(keys.volumes.length);
@@ -204,12 +204,12 @@ export class KnownVolumes {
 
   /** The node's labels, including those that were set since it last wrote its record. */
   labelsOf({ id, labels }: NodeRecord): Readonly<Record<string, string>> {
-    return { ...labels, ...settingsOf(this.cache, id).labels };
+    return { ...labels, ...nodeSettingsOf(this.cache, id).labels };
   }
 
   /** True if the node gets no new volumes. */
   isDrained(node: string): boolean {
-    return settingsOf(this.cache, node).drained;
+    return nodeSettingsOf(this.cache, node).drained;
   }
 
   /** Whether the node's pool has data of a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
@@ -231,7 +231,7 @@ export class KnownVolumes {
     this.cache.onChange((changed, former) => {
       const isRequest = (key: string) => {
         if (!key.startsWith(keys.volumes)) return true;
-        const before = attempt(() => decode(records.volume, former.get(key) ?? null));
+        const before = attempt(() => decodeCached(records.volume, former.get(key) ?? null));
         const now = this.#readIfValid(records.volume, key);
         return !before || !now || !isBookkeeping(before, now);
       };
@@ -261,7 +261,7 @@ export class KnownVolumes {
   }
 
   #read<T>(codec: Codec<T>, key: string): T | null {
-    return decode(codec, this.cache.get(key));
+    return decodeCached(codec, this.cache.get(key));
   }
 
   #readIfValid<T>(codec: Codec<T>, key: string): T | null {
@@ -291,7 +291,7 @@ const decoded = new WeakMap<Entry, unknown>();
  * Decodes an entry of the cache, and remembers the result.
  * @throws if the record is damaged, or was written by a newer version
  */
-export function decode<T>(codec: Codec<T>, entry: Entry | null): T | null {
+export function decodeCached<T>(codec: Codec<T>, entry: Entry | null): T | null {
   if (!entry) return null;
   // The cast is safe, because each key belongs to one codec.
   const known = decoded.get(entry) as T | undefined;
@@ -305,7 +305,7 @@ export function decode<T>(codec: Codec<T>, entry: Entry | null): T | null {
 export function decodeAll<T>(codec: Codec<T>, entries: readonly Entry[]): T[] {
   return entries.flatMap((entry) => {
     try {
-      return [decode(codec, entry)].filter((record) => record !== null);
+      return [decodeCached(codec, entry)].filter((record) => record !== null);
     } catch {
       return [];
     }

@@ -3,7 +3,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isControlledBy, isShared, withController } from './volume.js';
 
 /** How a volume is to be removed. */
-export interface Removal {
+export interface RemovalOptions {
   /** Do nothing if the volume is ready. */
   readonly unlessReady?: boolean;
   /** Do nothing if a node has attached the volume after this revision. */
@@ -17,7 +17,7 @@ export interface Removal {
 }
 
 /** True if the record has to change. A removal that has begun can only change from keeping the data to deleting it, or its controller. */
-export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node }: Removal): boolean {
+export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node }: RemovalOptions): boolean {
   const { status, goesToTrash } = volume;
   if (status !== 'removing') return status === 'creating' || unlessReady !== true;
   if (skipsTrash === true && goesToTrash === true) return true;
@@ -28,7 +28,10 @@ export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node 
  * Returns the record with the status `removing`. In a shared pool, the first mark decides about the trash. Otherwise a suspended
  * controller without a trash could delete data that its successor has kept, and that a user has restored.
  */
-export function withMark(volume: VolumeRecord, { keepMs: ownMs, skipsTrash, node }: Removal): VolumeRecord {
+export function withMark(
+  volume: VolumeRecord,
+  { keepMs: ownMs, skipsTrash, node }: RemovalOptions,
+): VolumeRecord {
   const keepMs = isShared(volume) && volume.status === 'ready' ? ownMs : volume.keepMs;
   const goesToTrash =
     skipsTrash !== true && keepMs !== 0 && (volume.status === 'ready' || volume.goesToTrash === true);

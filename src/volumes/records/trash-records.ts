@@ -6,7 +6,7 @@ import type { Ctx } from '../../context.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache, RecordedChange } from '../../cluster/state/record-cache.js';
 import {
-  type Deletion,
+  type DeletionMark,
   type EarlyDeletion,
   records,
   type TargetRecord,
@@ -20,7 +20,7 @@ import { decodeAll } from './known-volumes.js';
 /** The record of a volume in the trash. */
 export interface DeletedVolume {
   readonly volume: VolumeRecord;
-  readonly deletion: Deletion;
+  readonly deletion: DeletionMark;
   /** True in a transaction while the record is still as it was read. */
   readonly isUnchanged: Comparison;
 }
@@ -79,7 +79,7 @@ export class TrashRecords {
   }
 
   /** Moves the record of a volume into the trash, which frees its name. Pass the record that the cache has now. */
-  moveIn(ctx: Ctx, volume: VolumeRecord, deletion: Deletion): Promise<boolean> {
+  moveIn(ctx: Ctx, volume: VolumeRecord, deletion: DeletionMark): Promise<boolean> {
     const key = keys.volume(volume.name);
     return this.#transact(ctx, {
       if: [unchanged(key, this.#cache.get(key))],
@@ -111,12 +111,17 @@ export class TrashRecords {
   }
 
   /** Adds or replaces the record of a volume that is in the trash. `known`: the record that it replaces. */
-  write(ctx: Ctx, known: DeletedVolume | null, volume: VolumeRecord, deletion: Deletion): Promise<boolean> {
+  write(
+    ctx: Ctx,
+    known: DeletedVolume | null,
+    volume: VolumeRecord,
+    deletion: DeletionMark,
+  ): Promise<boolean> {
     return this.#transact(ctx, { if: stillDeleted(volume.id, known), then: [put(volume, deletion)] });
   }
 
   /** Forbids the restore of a volume, so that its host can delete the data. */
-  markPurging(ctx: Ctx, known: DeletedVolume, cause?: Deletion['cause']): Promise<boolean> {
+  markPurging(ctx: Ctx, known: DeletedVolume, cause?: DeletionMark['cause']): Promise<boolean> {
     return this.write(ctx, known, known.volume, { ...known.deletion, isPurging: true, cause });
   }
 
@@ -158,6 +163,6 @@ function stillDeleted(volumeId: string, known: DeletedVolume | null): Comparison
   ];
 }
 
-function put(volume: VolumeRecord, deletion: Deletion): RecordedChange {
+function put(volume: VolumeRecord, deletion: DeletionMark): RecordedChange {
   return { put: keys.deletedVolume(volume.id), value: records.volume.encode({ ...volume, deletion }) };
 }

@@ -12,7 +12,7 @@ import { unchanged } from '../../cluster/state/transaction.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
-import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
+import { KnownVolumes, decodeCached, decodeAll } from './known-volumes.js';
 import { type Decision, TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import {
@@ -26,7 +26,7 @@ import {
   type Reservation,
 } from '../../cluster/state/records.js';
 import { isInCutover } from './moving.js';
-import { needsMark, type Removal, withMark } from './removal-mark.js';
+import { needsMark, type RemovalOptions, withMark } from './removal-mark.js';
 import {
   beingRemovedError,
   incompleteVolumeError,
@@ -72,7 +72,7 @@ export class VolumeRecords extends KnownVolumes {
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
   async fetch(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
-    const volume = decode(records.volume, await this.cache.refresh(ctx, keys.volume(name)));
+    const volume = decodeCached(records.volume, await this.cache.refresh(ctx, keys.volume(name)));
     if (volume) {
       await this.cache.refresh(ctx, keys.target(volume.id));
       await this.cache.refresh(ctx, keys.attachment(volume.id));
@@ -88,7 +88,7 @@ export class VolumeRecords extends KnownVolumes {
 
   /** Reads the epoch from shared state, not from the cache; null: no such volume. */
   async recordedEpoch(ctx: Ctx, name: string): Promise<number | null> {
-    return decode(records.volume, await this.#state.get(ctx, keys.volume(name)))?.epoch ?? null;
+    return decodeCached(records.volume, await this.#state.get(ctx, keys.volume(name)))?.epoch ?? null;
   }
 
   /**
@@ -155,7 +155,7 @@ export class VolumeRecords extends KnownVolumes {
     const volume = this.volume(name);
     if (volume?.id !== id || volume.status !== 'creating') return false;
     const node = controllerOf(volume);
-    const eviction = { volume: name, volumeId: id, epoch: 0, unmadeIn: activeReplica(volume).pool };
+    const eviction = { volume: name, volumeId: id, epoch: 0, incompleteIn: activeReplica(volume).pool };
     return this.#transact(ctx, {
       if: [this.#unchanged(keys.volume(name)), isAbsent(keys.attachment(id))],
       then: [
@@ -311,7 +311,7 @@ export class VolumeRecords extends KnownVolumes {
    * Marks the volume as being removed. Returns false if a node has used it since `unlessUsedSince`.
    * @throws `in_use` while the volume is attached to any node
    */
-  async markRemoving(ctx: Ctx, { name, id }: VolumeKey, removal: Removal = {}): Promise<boolean> {
+  async markRemoving(ctx: Ctx, { name, id }: VolumeKey, removal: RemovalOptions = {}): Promise<boolean> {
     const { unlessUsedSince = Infinity } = removal;
     const attachmentKey = keys.attachment(id);
     let isUsed = false;

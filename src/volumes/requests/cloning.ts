@@ -26,7 +26,7 @@ import { checkRepositoryOption } from '../records/backup-plan.js';
 export const CLONE_OPERATION = 'clone';
 
 /** The value of the option `from`. */
-export interface Origin {
+export interface CloneOrigin {
   readonly volume: string;
   /** Undefined: the volume as it is now. */
   readonly snapshot: string | undefined;
@@ -37,7 +37,7 @@ type Deps = Pick<VolumeDeps, 'isSharedPool' | 'liveness' | 'node' | 'records'>;
 const POLL_MS = 25;
 
 /** Splits the value of the option `from`. */
-export function originOf(from: string): Origin {
+export function splitOrigin(from: string): CloneOrigin {
   const [volume = '', snapshot] = from.split('@');
   return { volume, snapshot };
 }
@@ -70,9 +70,9 @@ export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Pro
   const { liveness, node, records } = deps;
   const origin = await requireOrigin(ctx, deps, request.spec.from);
   const host = storingNode(origin) ?? node;
-  const misfit = describeMisfit(deps, origin, request);
+  const mismatch = describeMismatch(deps, origin, request);
   const what = `volume ${request.name} cannot be a clone of ${origin.name}`;
-  if (misfit !== undefined) throw new AppError('invalid_argument', `${what}: ${misfit}`);
+  if (mismatch !== undefined) throw new AppError('invalid_argument', `${what}: ${mismatch}`);
   if (!isShared(origin) && records.isDrained(host))
     throw drainedNodeError(request.name, records.nodeName(host));
   if (host === node || !(isUnavailable(liveness, host) || liveness.isStopped(host))) return origin;
@@ -81,7 +81,7 @@ export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Pro
 }
 
 async function requireOrigin(ctx: Ctx, { records }: Deps, from: string): Promise<VolumeRecord> {
-  const { volume: name } = originOf(from);
+  const { volume: name } = splitOrigin(from);
   const origin = await records.fetch(ctx, name);
   if (origin?.status === 'ready') return origin;
   if (origin?.status === 'creating')
@@ -90,7 +90,7 @@ async function requireOrigin(ctx: Ctx, { records }: Deps, from: string): Promise
   throw new AppError('not_found', text);
 }
 
-function describeMisfit(
+function describeMismatch(
   { records }: Deps,
   origin: VolumeRecord,
   { spec, placement }: NewVolume,

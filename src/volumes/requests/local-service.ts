@@ -24,10 +24,10 @@ import { mountFailure, beingRemovedError, incompleteVolumeError } from '../volum
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
-import { Preparation } from '../using/preparation.js';
+import { MountPreparation } from '../using/preparation.js';
 import { Releases } from '../using/releases.js';
 import { isRemovedElsewhere, removalPending, removeVolume, waitForSnapshot } from './removal.js';
-import type { ListedVolume, VolumeService, VolumeView } from './volume-service.js';
+import type { VolumeListEntry, VolumeService, VolumeView } from './volume-service.js';
 import { isLostHere, limitProblems, reportedProblemOf } from './volume-health.js';
 import { knownHosts, listVolume, viewUnreadable, viewVolume } from './volume-view.js';
 
@@ -57,14 +57,14 @@ export class LocalVolumeService implements VolumeService {
   readonly #deps: ServiceDeps;
   readonly #work: VolumeWork;
   readonly #owners: KeptOwners;
-  readonly #preparation: Preparation;
+  readonly #preparation: MountPreparation;
   readonly #releases: Releases;
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
     this.#work = deps.work;
     this.#owners = new KeptOwners(deps);
-    this.#preparation = new Preparation(deps);
+    this.#preparation = new MountPreparation(deps);
     this.#releases = new Releases(deps);
   }
 
@@ -249,7 +249,7 @@ export class LocalVolumeService implements VolumeService {
       await sleep(POLL_MS, signal);
   }
 
-  list(): readonly ListedVolume[] {
+  list(): readonly VolumeListEntry[] {
     return this.#describeAll((volume) => listVolume(this.#deps, volume));
   }
 

@@ -3,7 +3,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { IMPORTING } from '../../docker/importing.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
-import type { ListedVolume, VolumeService, VolumeView } from './volume-service.js';
+import type { VolumeListEntry, VolumeService, VolumeView } from './volume-service.js';
 
 /** Shorter than the engine's shortest timeout for a call, so that users see this plugin's message and not the engine's. */
 const START_TIMEOUT_MS = 20_000;
@@ -144,7 +144,7 @@ export class StartingService implements VolumeService {
     }
   }
 
-  list(): readonly ListedVolume[] {
+  list(): readonly VolumeListEntry[] {
     if (!this.#service) throw stillStarting(this.#waitingFor);
     return this.#service.list();
   }

@@ -22,11 +22,11 @@ export interface VolumeService {
    */
   get(ctx: Ctx, name: string): Promise<VolumeView>;
   /** Answers from memory. */
-  list(): readonly ListedVolume[];
+  list(): readonly VolumeListEntry[];
 }
 
 /** A volume as Docker lists it. */
-export interface ListedVolume {
+export interface VolumeListEntry {
   readonly name: string;
   /** The directory in the plugin; empty: not mounted. */
   readonly mountpoint: string;
@@ -35,7 +35,7 @@ export interface ListedVolume {
 }
 
 /** A volume as Docker inspects it. */
-export interface VolumeView extends ListedVolume {
+export interface VolumeView extends VolumeListEntry {
   /** Its mountpoint on the host; missing: not mounted. */
   readonly hostMountpoint?: string;
   /** Shown by `docker volume inspect`. */

@@ -17,7 +17,7 @@ import type { DeletedVolume } from '../records/trash-records.js';
 import { activeReplica, optionsOf, isStoredOn } from '../records/volume.js';
 import { describeCloning } from './cloning.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
-import type { ListedVolume, VolumeStatus, VolumeView } from './volume-service.js';
+import type { VolumeListEntry, VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
 import { describePopulating } from '../volume-errors.js';
 import type { ServiceDeps } from '../service-deps.js';
@@ -36,7 +36,7 @@ export function knownHosts({ records }: ServiceDeps): KnownHosts {
 export function listVolume(
   { counts, paths }: ServiceDeps,
   { id, name, createdAt }: VolumeRecord,
-): ListedVolume {
+): VolumeListEntry {
   const mountpoint = counts.total(id) > 0 ? `${paths.mountpoint(id)}/${DATA_DIRECTORY}` : '';
   return { name, mountpoint, createdAt };
 }

@@ -1,6 +1,6 @@
 /** Asks for a larger size when a volume with the option `autogrow` is nearly full. Runs on the host that has the volume mounted. */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { Space } from '../../dataplane/file-systems/balloon.js';
+import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf, withWantedSize } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
@@ -22,7 +22,7 @@ const RECORD_MS = 3000;
 const RETRY_MS = 60_000;
 
 /** Returns the size to which a volume should grow now; null: it should stay as it is. */
-export function nextSize(volume: VolumeRecord, use: Space & Pick<Use, 'sizeBytes'>): number | null {
+export function nextSize(volume: VolumeRecord, use: FileSystemSpace & Pick<Use, 'sizeBytes'>): number | null {
   const { autogrowBytes, wantedBytes } = volume;
   const sizeBytes = fileSystemBytesOf(volume);
   const isGrowing = wantedBytes > sizeBytes || use.sizeBytes !== sizeBytes;

@@ -6,12 +6,12 @@
  * reduces the free space of the volume and of the disk equally. So the plan stays valid until the free space of the disk
  * changes for another reason, even while the plugin does not run. Only a trash can stand in for a part of the reserve (`loanFromReserve`).
  */
-import type { Space } from '../../dataplane/file-systems/balloon.js';
+import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
 import type { ReplicaUsage } from '../../dataplane/pools/pool.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
-export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
+export interface VolumeSpace extends Pick<FileSystemSpace, 'free' | 'balloon'> {
   /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */
   readonly pending: number;
   /** How much disk space it can take besides that. Less than `free` if its backing file is allocated in advance. */
@@ -27,7 +27,7 @@ const GIVEN = 0.9;
 const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
 /** Writers get at most this part of the space in advance, because an idle volume can begin to write at any time. */
-const MOST_URGENT = 0.75;
+const MAX_URGENT = 0.75;
 /** However fast they are, writers take nothing from the trash while they have this much, or as much as the reserve. They may stop before. */
 const AHEAD_BYTES = 256 * MIB;
 /** The part of the reserve that volumes never get. */
@@ -49,7 +49,7 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
  * Blocks that it shares do not count here: they are not a part of the disk's free space (dataplane/pools/claims.ts).
  */
 export function volumeSpace(
-  { free, balloon, used }: Space,
+  { free, balloon, used }: FileSystemSpace,
   { allocatedBytes, idleBytes }: ReplicaUsage,
   sizeBytes: number,
 ): VolumeSpace {
@@ -92,7 +92,7 @@ export function planBalloons(disk: PoolSpace, volumes: readonly VolumeSpace[]): 
 /** The free space that each volume may have: what its writers need now, and an equal share of the rest. */
 function sharesOf(disk: PoolSpace, volumes: readonly VolumeSpace[]): number[] {
   const usable = Math.max(0, usableBytes(disk, volumes));
-  const scale = Math.min(1, (usable * MOST_URGENT) / Math.max(1, sum(volumes.map(urgentBytes))));
+  const scale = Math.min(1, (usable * MAX_URGENT) / Math.max(1, sum(volumes.map(urgentBytes))));
   const advanceOf = (volume: VolumeSpace) => urgentBytes(volume) * scale;
   const share = equalShare(
     usable - sum(volumes.map(advanceOf)),

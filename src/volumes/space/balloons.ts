@@ -10,7 +10,7 @@
  * The trash keeps its space until writes need it. So on a disk with balloons and a trash, each check also measures the volumes.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { Space } from '../../dataplane/file-systems/balloon.js';
+import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import type { Store } from '../../dataplane/pools/pool.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
@@ -84,7 +84,7 @@ const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
  * The plugin cannot see a write that has failed. So beside a trash, the mounted volumes keep this much space, in which a writer shows
  * itself. The writes of another host show only when they leave its memory.
  */
-const LEAST_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
+const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
 /**
  * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a balloon take seconds. The balloon
  * of another host changes even later, because its size goes through shared state.
@@ -177,7 +177,7 @@ export class Balloons {
   }
 
   /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
-  async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: Space): Promise<void> {
+  async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: FileSystemSpace): Promise<void> {
     const { fileSystems, paths, store } = this.#deps;
     const file = await store.usage(replicaOf(volume));
     if (!file || disk.freeBytes < reserveOf(disk)) return;
@@ -425,7 +425,7 @@ export class Balloons {
   async #mountedVolume(
     volume: VolumeRecord,
     { balloonBytes: balloon = 0 }: TargetRecord,
-    space: Space | null,
+    space: FileSystemSpace | null,
   ): Promise<MountedVolume | null> {
     const { node, records, store } = this.#deps;
     const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
@@ -456,7 +456,7 @@ export class Balloons {
     return { ...claim, free, id, name, used, urgent, isMountedHere: true, isReturning: returning > 0 };
   }
 
-  #measure(volumes: readonly VolumeRecord[]): Promise<(Space | null)[]> {
+  #measure(volumes: readonly VolumeRecord[]): Promise<(FileSystemSpace | null)[]> {
     const { paths, fileSystems } = this.#deps;
     return fileSystems.measure(
       volumes.map((volume) => ({
@@ -507,8 +507,8 @@ function demandOf(
 function leastBytesOf(volumes: readonly MountedVolume[]): number {
   const growing = volumes.filter(({ growth }) => growth > 0);
   return Math.max(
-    growing.every(({ isMountedHere }) => isMountedHere) ? LEAST_BYTES.local : LEAST_BYTES.remote,
-    growing.length * LEAST_BYTES.forEachVolume,
+    growing.every(({ isMountedHere }) => isMountedHere) ? MIN_BYTES.local : MIN_BYTES.remote,
+    growing.length * MIN_BYTES.forEachVolume,
   );
 }
 

@@ -32,7 +32,7 @@ export interface RemoteBalloonsDeps {
 
 const STEP_MS = 5000;
 /** The file takes some more blocks than its size, for the list of its blocks. */
-const LEAST_CHANGE_BYTES = 2 ** 20;
+const MIN_CHANGE_BYTES = 2 ** 20;
 /** Pause before a size that could not be applied is tried again. */
 const RETRY_MS = 15_000;
 
@@ -111,7 +111,7 @@ export class RemoteBalloons {
       // The host with the data does not know which part of the free space this file system keeps for itself, or has not grown into yet.
       const kept = sizeBytes - free - balloon - used;
       const wanted = Math.min(Math.max(0, recorded - kept), balloon + free);
-      if (Math.abs(wanted - balloon) >= LEAST_CHANGE_BYTES)
+      if (Math.abs(wanted - balloon) >= MIN_CHANGE_BYTES)
         await fileSystems.resizeBalloon(limited, mountpoint, wanted);
       this.#applied.set(id, recorded);
     })().finally(() => {

@@ -27,7 +27,7 @@ export interface SnapshotSpaceDeps {
 }
 
 /** What is about to share or copy blocks. */
-export interface SpaceNeed {
+export interface SnapshotSpaceNeed {
   readonly action: 'snapshot' | 'rollback' | 'clone';
   /** For a clone, the new volume. */
   readonly volume: VolumeRecord;
@@ -90,7 +90,7 @@ export class SnapshotSpace {
    * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the volume's balloon.
    * @throws `no_space` if the pool has too little; `unavailable` if it cannot be read
    */
-  reserve(ctx: Ctx, need: SpaceNeed): Promise<Room> {
+  reserve(ctx: Ctx, need: SnapshotSpaceNeed): Promise<Room> {
     const { action, volume, isRoutine } = need;
     const replica = replicaOf(volume);
     const request = { action, name: volume.name, replica, isRoutine };
@@ -148,7 +148,7 @@ export class SnapshotSpace {
     return store.claims.add(replica, bytes);
   }
 
-  async #demandOf({ action, source }: SpaceNeed, replica: Replica): Promise<Demand> {
+  async #demandOf({ action, source }: SnapshotSpaceNeed, replica: Replica): Promise<Demand> {
     const { claims, snapshots } = this.#deps.store;
     const sharesBlocks = await snapshots.sharesBlocks(replica.pool);
     const live = action === 'clone' ? null : await claims.count(replica);

@@ -23,9 +23,9 @@ export interface SpaceReportsDeps {
 export type Spaces = NonNullable<NodeRecord['spaces']>;
 
 /** A smaller change of the used space is not reported. */
-const LEAST_CHANGE = 0.01;
+const MIN_CHANGE = 0.01;
 /** The files can be tiny beside the metadata. Their size only has to show a sharp drop. */
-const LEAST_DATA_CHANGE = 0.05;
+const MIN_DATA_CHANGE = 0.05;
 /** Time between two reports about a volume that is written all the time. */
 const BUSY_MS = 30_000;
 
@@ -110,10 +110,7 @@ export class SpaceReports {
     const atMs = performance.now();
     if (known?.full === report.full) {
       const isRecent = atMs - (this.#own.get(volume.id)?.atMs ?? -Infinity) < BUSY_MS;
-      if (
-        isSimilar(report.used, known.used) &&
-        isSimilar(report.data ?? 0, known.data ?? 0, LEAST_DATA_CHANGE)
-      )
+      if (isSimilar(report.used, known.used) && isSimilar(report.data ?? 0, known.data ?? 0, MIN_DATA_CHANGE))
         return;
       if (measured.isBusy && isRecent) return;
     }
@@ -133,7 +130,7 @@ export class SpaceReports {
   }
 }
 
-function isSimilar(bytes: number, knownBytes: number, share = LEAST_CHANGE): boolean {
+function isSimilar(bytes: number, knownBytes: number, share = MIN_CHANGE): boolean {
   return Math.abs(bytes - knownBytes) <= share * knownBytes;
 }
 

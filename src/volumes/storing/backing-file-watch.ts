@@ -67,7 +67,7 @@ export class BackingFileWatch {
     const isServed = (id: string) =>
       records.holder(id) !== undefined && converger.using.accessOf(id) !== 'direct';
     this.#isServing = records.targetsOn(node).some(({ volumeId }) => isServed(volumeId));
-    const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
+    const { hasPoolChanged, hasOtherChange, remounted } = await sensors.pollHost();
     if (hasPoolChanged) work.changes.noteAll();
     if (hasOtherChange) work.changes.note();
     for (const [id, { isConfirmed }] of this.#written) if (isConfirmed) await this.#markWritten(id);

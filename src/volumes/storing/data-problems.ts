@@ -16,7 +16,7 @@ import {
 } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
-export interface Problem {
+export interface DataProblem {
   readonly text: string;
   /** Its data is missing, so users may forget the volume. */
   readonly isLost?: boolean;
@@ -42,7 +42,11 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
  * Reports problems before containers notice them: a volume in a full pool works until it needs a new block, and a volume whose
  * file was deleted works until its target stops. Null: no problem.
  */
-export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<Problem | null> {
+export async function findDataProblem(
+  ctx: Ctx,
+  deps: Deps,
+  volume: VolumeRecord,
+): Promise<DataProblem | null> {
   if (!isControlledBy(volume, deps.node)) return null;
   const replica = replicaOf(volume);
   const openFile = await findOpenFile(ctx, deps, volume);

@@ -19,7 +19,7 @@ export interface PullDeps {
 }
 
 /** Which replica goes into which pool of this host. */
-export interface Transfer {
+export interface ReplicaTransfer {
   /** The name of the volume, for errors. */
   readonly volume: string;
   /** The node ID of the host with the data. It may be this host. */
@@ -29,7 +29,7 @@ export interface Transfer {
 }
 
 /** One pass of a transfer. */
-export interface Pull extends Transfer {
+export interface Pull extends ReplicaTransfer {
   /** As in `Pass`. */
   readonly isLast: boolean;
   readonly progress: Progress;
@@ -120,12 +120,12 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
   });
 }
 
-async function reserve(ctx: Ctx, deps: PullDeps, transfer: Transfer, offer: Offer): Promise<Room> {
+async function reserve(ctx: Ctx, deps: PullDeps, transfer: ReplicaTransfer, offer: Offer): Promise<Room> {
   const replica = destinationOf(transfer);
   const claimed = await deps.store.transfers.spaceFor(replica, offer);
   return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);
 }
 
-function destinationOf({ source: { volumeId, isThick }, pool }: Transfer): Destination {
+function destinationOf({ source: { volumeId, isThick }, pool }: ReplicaTransfer): Destination {
   return { pool, volumeId, isThick };
 }

@@ -86,7 +86,7 @@ export class Storing {
   }
 
   /** Asks the store and the target. On a host that does not run the storing plan, there is nothing to ask. */
-  async look(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
+  async observe(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { node, records, store, targets } = this.#deps;
     if (!isControlledBy(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
     if (isShared(volume)) return this.#observeSharedPool(ctx, volume, options);

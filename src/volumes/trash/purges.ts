@@ -11,7 +11,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/pools/pool.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { type Deletion, records as codecs } from '../../cluster/state/records.js';
+import { type DeletionMark, records as codecs } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf } from '../records/volume.js';
@@ -28,7 +28,7 @@ export interface PurgesDeps {
 /** Purges one volume for a pool that needs space. Returns false if the data stays, so that the caller can go on with the next one. */
 export type UrgentPurge = (data: TrashedReplica) => Promise<boolean>;
 
-type Cause = NonNullable<Deletion['cause']>;
+type Cause = NonNullable<DeletionMark['cause']>;
 
 const REQUESTED: Cause = { why: 'a user has asked for it', isEarly: false };
 

@@ -6,7 +6,7 @@ import type { Ctx } from '../../context.js';
 import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import { type Deletion, records as codecs } from '../../cluster/state/records.js';
+import { type DeletionMark, records as codecs } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { controllerOf, isShared, replicaOf, withActiveReplica, withController } from '../records/volume.js';
 import type { Expiry, Stay } from './expiry.js';
@@ -22,7 +22,7 @@ export interface TidyingDeps extends Omit<PurgesDeps, 'isSharedPool'> {
 const EXPIRY_TOLERANCE_MS = 15 * 60_000;
 
 /** Describes data in the trash for its record. */
-export function deletionOf(data: TrashedReplica, expiry: Expiry): Deletion {
+export function deletionOf(data: TrashedReplica, expiry: Expiry): DeletionMark {
   return {
     deletedAt: new Date(data.deletedAtMs).toISOString(),
     expiresAt: new Date(Date.now() + leftMsOf(data, expiry)).toISOString(),

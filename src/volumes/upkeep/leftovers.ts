@@ -32,9 +32,12 @@ export async function removeLeftovers(
   if (!records.complete) return;
   await retryLater(ctx, 'look for leftovers of removed volumes', async () => {
     const evicted = await records.evictedFrom(ctx, node);
-    for (const [id, { epoch, volume, unmadeIn, isLost }] of evicted) {
+    for (const [id, { epoch, volume, incompleteIn, isLost }] of evicted) {
       if (isLost === true) await targets.remove(withDeadline(ctx, TIMEOUT_MS), id);
-      if (unmadeIn !== undefined && !(await deleteAbandoned(ctx, deps, { id, name: volume, pool: unmadeIn })))
+      if (
+        incompleteIn !== undefined &&
+        !(await deleteAbandoned(ctx, deps, { id, name: volume, pool: incompleteIn }))
+      )
         continue;
       if (!devices.has(id) || isLater(await access.observe(ctx, id), epoch))
         await records.forgetEviction(ctx, node, id);

@@ -141,8 +141,8 @@ export class Upkeep {
   }
 
   /** Notes which volumes a Docker event may concern. */
-  hear(item: StreamItem): void {
-    this.#deps.stopping.hear(item);
+  onEvent(item: StreamItem): void {
+    this.#deps.stopping.onEvent(item);
     this.#checkSoon(urgentAfter(item, this.#deps));
     const { changes } = this.#deps.work;
     if (item.kind === 'gap') {
@@ -331,8 +331,8 @@ export class Upkeep {
       return false;
     }
     const isRecorded = await recordTarget(ctx, this.#deps, volume);
-    const isWell = await reportProblem(ctx, this.#deps, volume);
-    return isWell && isRecorded && !isGrowing(this.#deps, volume) && isAtRest(this.#deps, volume);
+    const isHealthy = await reportProblem(ctx, this.#deps, volume);
+    return isHealthy && isRecorded && !isGrowing(this.#deps, volume) && isAtRest(this.#deps, volume);
   }
 
   /** Returns the function that settles the volume. It does nothing if a later change could go unnoticed. */

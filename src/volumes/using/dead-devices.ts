@@ -14,7 +14,7 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { Problem } from '../storing/data-problems.js';
+import type { DataProblem } from '../storing/data-problems.js';
 
 /** A mount has failed while containers still use a dead device of the volume. */
 export class DeadDeviceError extends AppError {
@@ -116,7 +116,7 @@ export class DeadDevices {
    * Describes the dead device that a container still uses. If there is none, it forgets the volume's dead devices and returns null.
    * The caller holds the volume's lock.
    */
-  async problemOf({ id, name }: VolumeRecord): Promise<Problem | null> {
+  async problemOf({ id, name }: VolumeRecord): Promise<DataProblem | null> {
     const dead = await this.stillUsed(id);
     if (dead) {
       const text =

@@ -26,10 +26,10 @@ interface Group {
 const LIST_MS = 1000;
 /** Docker asks for the next volume within milliseconds. */
 const WAIT_MS = 500;
-const MOST_VOLUMES = 16;
+const MAX_VOLUMES = 16;
 
 /** Mounts the other volumes of a starting container before Docker asks for them. */
-export class Preparation {
+export class MountPreparation {
   readonly #deps: ServiceDeps;
   /** By volume name. */
   readonly #groups = new Map<string, Group>();
@@ -68,7 +68,7 @@ export class Preparation {
     if (isAttached || !volumes.some(isOther)) return;
     const needed = await engine.volumesBeside(withDeadline(background, LIST_MS), first);
     const others = records.volumes().filter((volume) => needed.has(volume.name) && isOther(volume));
-    group.volumes.push(...others.slice(0, MOST_VOLUMES));
+    group.volumes.push(...others.slice(0, MAX_VOLUMES));
     if (others.length > 0) await this.#hold(group);
   }
 

@@ -20,7 +20,7 @@ export class StoppingContainers {
   }
 
   /** Takes an item of Docker's event stream. */
-  hear(item: StreamItem): void {
+  onEvent(item: StreamItem): void {
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, actorId, attributes } = item.event;
     if (action === 'die' || action === 'destroy') this.#signaledAt.delete(actorId);

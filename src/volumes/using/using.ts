@@ -77,7 +77,7 @@ export class Using {
   }
 
   /** Asks for the device and the mount. A new volume has neither, because only ready volumes can be attached. */
-  async look(ctx: Ctx, { id, importedImage, status }: VolumeRecord): Promise<UseFacts> {
+  async observe(ctx: Ctx, { id, importedImage, status }: VolumeRecord): Promise<UseFacts> {
     const { access, fileSystems, paths } = this.#deps;
     if (status === 'creating') return { device: ABSENT, mount: null };
     const [device, mount] = await Promise.all([

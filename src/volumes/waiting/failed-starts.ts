@@ -42,7 +42,7 @@ const shape = z.record(
 );
 
 /** How many mounts and events are kept. They are needed only until the next inspection of the containers, seconds later. */
-const MOST_RECENT = 200;
+const MAX_RECENT = 200;
 /** After a failed mount, the engine unmounts the container's other volumes before it reports the last unmount. */
 const CLEANUP_MS = 60_000;
 
@@ -51,11 +51,11 @@ export class FailedStarts {
   readonly #file: string;
   #mounts: readonly FailedMount[] = [];
   /** Container ID -> time of its last event `stop`. */
-  readonly #stops = new RecentMap<string, number>(MOST_RECENT);
+  readonly #stops = new RecentMap<string, number>(MAX_RECENT);
   /** Container ID -> time of its last event `unmount`, until `update` has seen it. */
-  readonly #unmounts = new RecentMap<string, number>(MOST_RECENT);
+  readonly #unmounts = new RecentMap<string, number>(MAX_RECENT);
   /** Container ID -> time at which the plugin's last attempt to start it ended. */
-  readonly #ownStarts = new RecentMap<string, number>(MOST_RECENT);
+  readonly #ownStarts = new RecentMap<string, number>(MAX_RECENT);
   #notes = new Map<string, FailedStart>();
   /** The content of the file; null until it was read. */
   #saved: string | null = null;
@@ -71,7 +71,7 @@ export class FailedStarts {
 
   /** Remembers a mount that has failed. */
   noteMount(mount: FailedMount): void {
-    this.#mounts = [...this.#mounts, mount].slice(-MOST_RECENT);
+    this.#mounts = [...this.#mounts, mount].slice(-MAX_RECENT);
   }
 
   /**

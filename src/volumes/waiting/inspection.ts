@@ -9,7 +9,7 @@ const INSPECT_MS = 3000;
 const AT_ONCE = 8;
 
 /** The result of one inspection. */
-export interface Inspected {
+export interface InspectionResult {
   /** The containers by ID, and by each name with which another one refers to them. Containers that do not answer count as starting. */
   readonly containers: ReadonlyMap<string, ContainerState>;
   /** The containers that do not run, as far as they were inspected. */
@@ -40,7 +40,7 @@ export class Inspection {
    * Inspects the stopped containers that are of interest, and those that they need.
    * @throws `unavailable` if the engine does not answer
    */
-  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: Interest): Promise<Inspected> {
+  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: Interest): Promise<InspectionResult> {
     const listed = await this.#engine.stoppedContainers(ctx);
     const ids = listed.map(({ id }) => id);
     const containers = new Map<string, ContainerState>();

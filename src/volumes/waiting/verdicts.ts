@@ -39,14 +39,14 @@ export interface Evidence {
 }
 
 /** What the plugin does with a container. It is `ready` if it has waited, and nothing is known to be missing any more. */
-export interface Verdict {
+export interface ContainerVerdict {
   readonly kind: 'ready' | 'waiting' | 'held back';
   /** What it waits for, or why it is held back. Stays the same while that lasts, because changes are written to shared state. */
   readonly cause: string;
 }
 
 /** Decides about one container. Returns null if it runs, or if its state has nothing to do with the plugin's volumes. */
-export function verdictOf(container: ContainerState, evidence: Evidence): Verdict | null {
+export function containerVerdictOf(container: ContainerState, evidence: Evidence): ContainerVerdict | null {
   return judge(container, evidence, []);
 }
 
@@ -60,7 +60,11 @@ export function ownVolumeNames(
 }
 
 /** @param dependants IDs of the containers that have led to this one. They end the recursion if containers need each other */
-function judge(container: ContainerState, evidence: Evidence, dependants: readonly string[]): Verdict | null {
+function judge(
+  container: ContainerState,
+  evidence: Evidence,
+  dependants: readonly string[],
+): ContainerVerdict | null {
   const { id, failure } = container;
   if (!isDown(container, evidence) || dependants.includes(id)) return null;
   const names = ownVolumeNames(container, evidence);
@@ -95,7 +99,7 @@ function isDown(
   return state === 'stopped' && hasFailed && hasRestartPolicy && note?.end !== 'stopped';
 }
 
-function refusalVerdicts({ id }: ContainerState, { failedStarts }: Evidence): Verdict[] {
+function refusalVerdicts({ id }: ContainerState, { failedStarts }: Evidence): ContainerVerdict[] {
   const isRefused = failedStarts.get(id)?.end === 'refused';
   return isRefused ? [{ kind: 'held back', cause: 'its volume was in use at its last start' }] : [];
 }
@@ -109,22 +113,22 @@ function hasWaited(
   return failedStarts.has(id) && needed.every((other) => other !== undefined && other.state !== 'stopped');
 }
 
-function dependencyVerdict(other: ContainerState, { kind }: Verdict): Verdict {
+function dependencyVerdict(other: ContainerState, { kind }: ContainerVerdict): ContainerVerdict {
   if (kind !== 'held back') return waitsFor(other);
   return { kind, cause: `it needs container ${other.name}, which the plugin does not start` };
 }
 
-function waitsFor({ name }: ContainerState): Verdict {
+function waitsFor({ name }: ContainerState): ContainerVerdict {
   return { kind: 'waiting', cause: `container ${name}` };
 }
 
-function readyVerdict(names: readonly string[], { failure }: ContainerState): Verdict {
+function readyVerdict(names: readonly string[], { failure }: ContainerState): ContainerVerdict {
   const volumes = `${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}`;
   return { kind: 'ready', cause: failure === 'mount' ? volumes : 'its next start' };
 }
 
 /** Returns what keeps the container from using this volume, or null if nothing is known. */
-function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
+function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): ContainerVerdict | null {
   const { records } = evidence;
   const volume = evidence.volumes.get(name);
   if (!volume && !records.complete)
@@ -137,7 +141,7 @@ function volumeVerdict(name: string, container: ContainerState, evidence: Eviden
 }
 
 /** Returns a verdict only if the host with the data is known to be unavailable. */
-function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence): Verdict | null {
+function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence): ContainerVerdict | null {
   const host = storingNode(volume) ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
   return {

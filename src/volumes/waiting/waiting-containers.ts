@@ -2,7 +2,7 @@
  * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start that has failed.
  *
  * INVARIANTS
- * - Who waits follows from the engine and the records. Events and failed mounts only say when to look.
+ * - Who waits follows from the engine and the records. Events and failed mounts only say when to poll.
  * - A container starts only after a fresh inspection, and after its volumes' records were read from shared state. Without shared
  *   state it starts only if the lock of the backing file or the target would reject an outdated attachment.
  * - No start waits for another one.
@@ -20,25 +20,25 @@ import { lastUseElsewhere, isStoredOn } from '../records/volume.js';
 import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
-import { type Inspected, Inspection } from './inspection.js';
-import { type Evidence, ownVolumeNames, type Verdict, verdictOf } from './verdicts.js';
+import { type InspectionResult, Inspection } from './inspection.js';
+import { type Evidence, ownVolumeNames, type ContainerVerdict, containerVerdictOf } from './verdicts.js';
 
 interface Deps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;
 }
 
-/** A start that fails causes no event of its container. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
+/** A start that fails causes no event of its container. So the plugin polls this often while containers wait, and for WATCH_MS after a hint. */
 const POLL_MS = 15_000;
 /** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
 const WATCH_MS = 60_000;
-/** Otherwise it looks this often, for failures that give no hint, such as a mount during a join. */
+/** Otherwise it polls this often, for failures that give no hint, such as a mount during a join. */
 const SLOW_POLL_MS = 600_000;
 const FETCH_MS = 3000;
 /** Between these limits, the pause after a failed start is a quarter of the time for which the starts have failed. */
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
 /** These limits keep the host's record in etcd small. */
-const [MOST_REPORTED, MOST_CHARACTERS] = [200, 400];
+const [MAX_REPORTED, MAX_CHARACTERS] = [200, 400];
 /** Docker's events that can end a wait, or the use of a dead device. */
 const ACTIONS = ['start', 'stop', 'die', 'destroy', 'update', 'rename'];
 
@@ -53,13 +53,13 @@ export class WaitingContainers {
   readonly #deps: Deps;
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
-  #inspected: Inspected = { containers: new Map(), stopped: [] };
+  #inspected: InspectionResult = { containers: new Map(), stopped: [] };
   /** This field and the next two have container IDs as keys. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
   readonly #retries = new Map<string, Retry>();
   readonly #starting = new Set<string>();
   #deadDeviceUsers: readonly ContainerProblem[] = [];
-  #isLooking = false;
+  #isPolling = false;
   #pollAtMs = 0;
   #watchUntilMs = 0;
   #hasEngineStarted = false;
@@ -77,7 +77,7 @@ export class WaitingContainers {
   problems(): ContainerProblem[] {
     const all = [...this.#deadDeviceUsers, ...this.#problems.values()];
     const isHeldBack = ({ kind }: ContainerProblem) => Number(kind === 'held back');
-    return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MOST_REPORTED);
+    return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MAX_REPORTED);
   }
 
   /** Remembers the error that Docker gets for a volume that a container needs. */
@@ -96,17 +96,17 @@ export class WaitingContainers {
   }
 
   /** Notes whether a Docker event is a reason to look at the containers again. */
-  hear(item: StreamItem): void {
+  onEvent(item: StreamItem): void {
     this.#hasEngineStarted = true;
     if (item.kind === 'gap') {
       if (item.gap.reason !== 'renewed') this.#watch();
       return;
     }
-    if (item.event.type === 'volume') this.#hearVolume(item.event);
-    if (item.event.type === 'container') this.#hearContainer(item.event);
+    if (item.event.type === 'volume') this.#onVolumeEvent(item.event);
+    if (item.event.type === 'container') this.#onContainerEvent(item.event);
   }
 
-  #hearContainer(event: DockerEvent): void {
+  #onContainerEvent(event: DockerEvent): void {
     const { action, actorId } = event;
     if (action === 'stop') this.#failedStarts.noteStop(actorId, timeMsOf(event));
     if (!ACTIONS.includes(action)) return;
@@ -114,7 +114,7 @@ export class WaitingContainers {
     if (isKnown || this.#expectsChange()) this.#pollAtMs = 0;
   }
 
-  #hearVolume(event: DockerEvent): void {
+  #onVolumeEvent(event: DockerEvent): void {
     const id = event.attributes['container'];
     if (event.action !== 'unmount' || id === undefined) return;
     this.#failedStarts.noteUnmount(id, timeMsOf(event));
@@ -126,9 +126,9 @@ export class WaitingContainers {
    * nothing while no container waits and nothing happens.
    */
   async check(ctx: Ctx): Promise<void> {
-    if (this.#isLooking || this.#deps.isBeingTakenDown?.() === true) return;
+    if (this.#isPolling || this.#deps.isBeingTakenDown?.() === true) return;
     if (this.#judge().length === 0 && performance.now() < this.#pollAtMs) return;
-    this.#isLooking = true;
+    this.#isPolling = true;
     try {
       if (!(await this.#deps.engine.answers(ctx))) return;
       await this.#poll(ctx);
@@ -137,7 +137,7 @@ export class WaitingContainers {
       ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
       return;
     } finally {
-      this.#isLooking = false;
+      this.#isPolling = false;
     }
     await Promise.all(this.#judge().map((container) => this.#start(ctx, container)));
   }
@@ -191,7 +191,7 @@ export class WaitingContainers {
 
   /** Returns true if the container waits. One that is held back needs a note too, or another one's failure could count as its own. */
   #noteVerdict(container: ContainerState, evidence: Evidence): boolean {
-    const verdict = verdictOf(container, evidence);
+    const verdict = containerVerdictOf(container, evidence);
     if (!verdict) return false;
     const waits = verdict.kind !== 'held back';
     if (waits) this.#failedStarts.noteWaiting(container, volumesOf(container, evidence));
@@ -214,7 +214,7 @@ export class WaitingContainers {
     const problems = new Map<string, ContainerProblem>();
     const ready: ContainerState[] = [];
     for (const container of failed) {
-      const verdict = verdictOf(container, evidence);
+      const verdict = containerVerdictOf(container, evidence);
       const problem = verdict ? problemOf(container, verdict) : this.#problemWhileStarting(container);
       if (problem) problems.set(container.id, problem);
       if (verdict?.kind === 'ready') ready.push(container);
@@ -249,7 +249,7 @@ export class WaitingContainers {
     this.#starting.add(id);
     try {
       await Promise.all(volumesOf(container, this.#evidence()).map((volume) => this.#refresh(ctx, volume)));
-      if (verdictOf(container, this.#evidence())?.kind !== 'ready') return;
+      if (containerVerdictOf(container, this.#evidence())?.kind !== 'ready') return;
       await this.#deps.engine.startContainer(ctx, id);
       ctx.log.info({ container: name }, 'started a container that was waiting for its volumes');
     } catch (err) {
@@ -290,10 +290,10 @@ function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeReco
   return container.volumes.flatMap((name) => volumes.get(name) ?? []);
 }
 
-function problemOf(container: ContainerState, { kind, cause }: Verdict): ContainerProblem {
+function problemOf(container: ContainerState, { kind, cause }: ContainerVerdict): ContainerProblem {
   const { name, failure } = container;
   if (kind !== 'ready') return { name, kind, cause };
   // Without a known obstacle, only the last error says what is wrong.
   const error = failure === 'mount' ? `. Its last start failed: ${driverErrorOf(container)}` : '';
-  return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MOST_CHARACTERS) };
+  return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MAX_CHARACTERS) };
 }

@@ -4,7 +4,7 @@ import type { Ctx } from '../../../src/context.js';
 import type { DockerEvent } from '../../../src/docker/docker-event.js';
 import {
   type JournalQuery,
-  keyOf,
+  journalKey,
   readJournal,
   recordOf,
   timeSlices,
@@ -34,7 +34,7 @@ async function write(node: string, at: bigint, more: Partial<DockerEvent> = {}):
     timeNano: String(at),
     ...more,
   };
-  await put(keyOf(node, event), records.event.encode(recordOf(node, event)));
+  await put(journalKey(node, event), records.event.encode(recordOf(node, event)));
 }
 
 async function read(query: JournalQuery = {}) {

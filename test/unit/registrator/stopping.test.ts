@@ -32,35 +32,35 @@ describe('the mark of a container that is being stopped', () => {
     ['', undefined, false],
     ['nonsense', undefined, false],
   ])('is set after signal %s if the container has the stop signal %s: %s', (signal, stopSignal, expected) => {
-    stopping.hear(event('kill', { signal }));
+    stopping.onEvent(event('kill', { signal }));
     expect(isStopping({ ...running, Config: { StopSignal: stopSignal, StopTimeout: 0 } })).toBe(expected);
   });
 
   it('is not added to containers that received no stop signal', () => {
     expect(isStopping()).toBe(false);
-    stopping.hear(event('kill', { signal: '15' }));
+    stopping.onEvent(event('kill', { signal: '15' }));
     expect(isStopping(running, 'b')).toBe(false);
   });
 
   it('disappears when the container ends', () => {
-    stopping.hear(event('kill', { signal: '15' }));
-    stopping.hear(event('die'));
+    stopping.onEvent(event('kill', { signal: '15' }));
+    stopping.onEvent(event('die'));
     expect(stopping.ids).toEqual([]);
   });
 
   it('disappears if the container has started again, even if no event has said so', () => {
-    stopping.hear(event('kill', { signal: '15' }));
+    stopping.onEvent(event('kill', { signal: '15' }));
     expect(isStopping({ State: { Running: true, StartedAt: '1970-01-01T00:00:03.000000001Z' } })).toBe(false);
   });
 
   it('stays after another signal', () => {
-    stopping.hear(event('kill', { signal: '15' }));
-    stopping.hear(event('kill', { signal: '1' }));
+    stopping.onEvent(event('kill', { signal: '15' }));
+    stopping.onEvent(event('kill', { signal: '1' }));
     expect(isStopping()).toBe(true);
   });
 
   it('disappears when the container has exited', () => {
-    stopping.hear(event('kill', { signal: '15' }));
+    stopping.onEvent(event('kill', { signal: '15' }));
     expect(isStopping({ State: { Running: false } })).toBe(false);
   });
 
@@ -68,7 +68,7 @@ describe('the mark of a container that is being stopped', () => {
     let saved = {};
     const note = { read: () => saved, write: (value: typeof saved) => (saved = value) };
     const first = new StoppingContainers(note);
-    first.hear(event('kill', { signal: '15' }));
+    first.onEvent(event('kill', { signal: '15' }));
     first.save();
     stopping = new StoppingContainers(note);
     expect(isStopping()).toBe(true);

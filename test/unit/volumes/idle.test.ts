@@ -107,7 +107,7 @@ it('of the volumes to which nothing happens, each regular check looks at one', a
   }
   checked.mockClear();
   const gap = { reason: 'reconnected', detail: '', sinceNano: '1', untilNano: '2' } as const;
-  plugin.upkeep.hear({ kind: 'gap', gap });
+  plugin.upkeep.onEvent({ kind: 'gap', gap });
   await checkAfter(15_000);
   expect(checked).toHaveBeenCalledTimes(4);
 });

@@ -21,7 +21,7 @@ import type { AppError } from '../../../errors.js';
 import { createBackoff } from '../../../lib/retry.js';
 import { createBudget, type Budget } from '../budget.js';
 import { EtcdError } from '../etcd-error.js';
-import { classify, expiredToken, type Failure, nameOf } from './errors.js';
+import { classify, expiredToken, type EtcdFailure, describeEtcd } from './errors.js';
 import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
 import { RetryQueue } from './retry-queue.js';
 
@@ -120,7 +120,7 @@ export class EtcdClient {
       } catch (reason) {
         const { outcome: verdict, error } = this.failed(reason);
         if (verdict === 'final' || verdict === 'no_space') throw error;
-        last = moreTelling(last, error);
+        last = mostInformative(last, error);
         await budget.pause(backoff.nextMs());
         if (verdict === 'refused') await this.#retries.wait(budget);
       }
@@ -134,7 +134,7 @@ export class EtcdClient {
   }
 
   /** Translates an error. Forgets the login token if the error is about the token. */
-  failed(reason: unknown): Failure {
+  failed(reason: unknown): EtcdFailure {
     const failure = classify(reason, this.#options);
     if (failure.outcome === 'token') this.#token = undefined;
     return failure;
@@ -172,7 +172,7 @@ export class EtcdClient {
     if (this.#closed) {
       throw new EtcdError(
         'unavailable',
-        `the connection to ${nameOf(this.#options)} was closed by this process`,
+        `the connection to ${describeEtcd(this.#options)} was closed by this process`,
       );
     }
     this.#etcd ??= this.#connect();
@@ -217,7 +217,7 @@ export class EtcdClient {
       const why = cause instanceof Error ? cause.message : String(cause);
       throw new EtcdError(
         'invalid_argument',
-        `${nameOf(this.#options)} cannot be used with these settings (${why}): check the endpoints, and check that CA, ` +
+        `${describeEtcd(this.#options)} cannot be used with these settings (${why}): check the endpoints, and check that CA, ` +
           'certificate and key are PEM files that belong together',
         { cause },
       );
@@ -245,7 +245,7 @@ export class EtcdClient {
 }
 
 /** Chooses which error of two tries to report. The budget often cuts the last try short, and then the earlier error says more. */
-export function moreTelling(before: AppError | undefined, now: AppError): AppError {
+export function mostInformative(before: AppError | undefined, now: AppError): AppError {
   return before !== undefined && now.code === 'deadline_exceeded' ? before : now;
 }
 

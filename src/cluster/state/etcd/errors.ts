@@ -19,7 +19,7 @@ interface CalledEtcd {
 export type CallOutcome = 'refused' | 'unknown' | 'no_space' | 'token' | 'final';
 
 /** A failed call to etcd: what it means for a retry, and the error for the caller. */
-export interface Failure {
+export interface EtcdFailure {
   readonly outcome: CallOutcome;
   readonly error: AppError;
 }
@@ -113,7 +113,7 @@ const rules: readonly Rule[] = [
 ];
 
 /** Translates any error of etcd3 or gRPC. An AppError is final. */
-export function classify(cause: unknown, target: CalledEtcd): Failure {
+export function classify(cause: unknown, target: CalledEtcd): EtcdFailure {
   if (cause instanceof AppError) return { outcome: 'final', error: cause };
   const text = cause instanceof Error ? cause.message : String(cause);
   const rule = rules.find(({ match }) => match.test(text));
@@ -121,13 +121,13 @@ export function classify(cause: unknown, target: CalledEtcd): Failure {
   const what = say.replace(/CAUSE|USER/, (name) =>
     name === 'USER' ? (target.auth?.username ?? '(none)') : shorten(text),
   );
-  const message = `${nameOf(target)} ${what}`;
+  const message = `${describeEtcd(target)} ${what}`;
   if (rule?.match === PERMISSION_DENIED) return { outcome, error: new AccessDeniedError(message, { cause }) };
   return { outcome, error: new EtcdError(code, message, { cause }) };
 }
 
 /** Names an etcd in a message, by its endpoints. */
-export function nameOf(target: CalledEtcd): string {
+export function describeEtcd(target: CalledEtcd): string {
   return `etcd at ${target.endpoints.join(', ')}`;
 }
 

@@ -1,13 +1,13 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { Log } from '../../../log.js';
-import { EtcdClient, type EtcdOptions, moreTelling } from './client.js';
+import { EtcdClient, type EtcdOptions, mostInformative } from './client.js';
 import { endOf, toEntry, toCompare, toRequest } from './codec.js';
 import { grantLease } from './lease.js';
 import { EtcdWatches } from './watch.js';
 import { EtcdMembers } from '../members.js';
-import type { Entry, Selection, Snapshot, State, Transaction, TransactResult } from '../state.js';
-import { checkTransaction, holds, keyOf, mayBeSentTwice } from '../transaction.js';
+import type { Entry, KeySelection, StateSnapshot, State, Transaction, TransactResult } from '../state.js';
+import { checkTransaction, holds, operationKey, mayBeSentTwice } from '../transaction.js';
 import { createBackoff } from '../../../lib/retry.js';
 import type { Budget } from '../budget.js';
 
@@ -25,7 +25,7 @@ export interface EtcdState extends State {
    * Lists the entries below a prefix, except those below another one, as they were at one moment. Unlike `range`, it has no
    * limit for their size, because it reads them in pages.
    */
-  rangeInPages(ctx: Ctx, prefix: string, except: string): Promise<Snapshot>;
+  rangeInPages(ctx: Ctx, prefix: string, except: string): Promise<StateSnapshot>;
   /** Connects to these endpoints from now on. */
   moveTo(endpoints: readonly string[]): void;
   /** Connects with these certificates from now on. */
@@ -81,7 +81,7 @@ export function createEtcdState(options: EtcdStateOptions): EtcdState {
   };
 }
 
-async function range(client: EtcdClient, ctx: Ctx, prefix: string): Promise<Snapshot> {
+async function range(client: EtcdClient, ctx: Ctx, prefix: string): Promise<StateSnapshot> {
   const request = { key: Buffer.from(prefix), range_end: endOf(prefix) };
   const answer = await client.query(ctx, `listing ${prefix}`, (etcd, options) =>
     etcd.kv.range(request, options),
@@ -90,7 +90,11 @@ async function range(client: EtcdClient, ctx: Ctx, prefix: string): Promise<Snap
 }
 
 /** A transaction without writes is as cheap as a read: it does not go through etcd's log. */
-async function readAll(client: EtcdClient, ctx: Ctx, selections: readonly Selection[]): Promise<Snapshot[]> {
+async function readAll(
+  client: EtcdClient,
+  ctx: Ctx,
+  selections: readonly KeySelection[],
+): Promise<StateSnapshot[]> {
   const success = selections.map((one) => ({
     request_range:
       'key' in one
@@ -106,7 +110,12 @@ async function readAll(client: EtcdClient, ctx: Ctx, selections: readonly Select
   return responses.map(({ response_range }) => ({ entries: response_range.kvs.map(toEntry), revision }));
 }
 
-async function rangeInPages(client: EtcdClient, ctx: Ctx, prefix: string, except: string): Promise<Snapshot> {
+async function rangeInPages(
+  client: EtcdClient,
+  ctx: Ctx,
+  prefix: string,
+  except: string,
+): Promise<StateSnapshot> {
   const readPage = (key: Buffer, end: Buffer, revision: number) =>
     client.query(ctx, `listing ${prefix}`, (etcd, options) =>
       etcd.kv.range({ key, range_end: end, limit: PAGE_ENTRIES, revision }, options),
@@ -146,7 +155,7 @@ export async function transact(
   const earlierAttempt = { mayBeSaved: false };
   const failure = (error: AppError) => (earlierAttempt.mayBeSaved ? unknownOutcome(error) : error);
   /** For an unclear answer. Returns undefined if the transaction can be sent again. */
-  const clarify = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
+  const resolveOutcome = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
     // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its own.
     if (budget.spent()) throw unknownOutcome(error);
     const result = await lookUp(client, budget, transaction);
@@ -168,9 +177,9 @@ export async function transact(
     }
     const { outcome: verdict, error } = tried;
     if (verdict === 'final') throw failure(error);
-    last = moreTelling(last, new AppError(error.code, `${doing}: ${error.message}`, { cause: error }));
+    last = mostInformative(last, new AppError(error.code, `${doing}: ${error.message}`, { cause: error }));
     if (verdict === 'unknown' || verdict === 'no_space') {
-      const result = await clarify(verdict === 'no_space', last);
+      const result = await resolveOutcome(verdict === 'no_space', last);
       if (result) return result;
     }
     await budget.pause(backoff.nextMs());
@@ -222,7 +231,7 @@ interface Stored {
 async function readBack(client: EtcdClient, budget: Budget, transaction: Transaction): Promise<Stored> {
   const keys = new Set([
     ...transaction.if.flatMap((comparison) => ('key' in comparison ? [comparison.key] : [])),
-    ...transaction.then.map(keyOf),
+    ...transaction.then.map(operationKey),
   ]);
   const success = [
     ...[...keys].map((key) => ({ request_range: { key: Buffer.from(key) } })),
@@ -259,7 +268,7 @@ function carriedOutAt(transaction: Transaction, { entries, revision }: Stored): 
 
 /** True if the transaction only deletes keys, all of them are absent, and its comparisons of other keys hold. */
 function hasDeletedAllKeys(transaction: Transaction, entries: Stored['entries']): boolean {
-  const deleted = new Set(transaction.then.map(keyOf));
+  const deleted = new Set(transaction.then.map(operationKey));
   return (
     deleted.size > 0 &&
     transaction.then.every((operation) => 'delete' in operation && !entries.has(operation.delete)) &&
@@ -320,7 +329,7 @@ async function readKey(
 function describe({ if: comparisons, then: operations }: Transaction): string {
   const [first] = operations;
   const [compared] = comparisons.flatMap((comparison) => ('key' in comparison ? [comparison.key] : []));
-  const key = first === undefined ? (compared ?? 'nothing') : keyOf(first);
+  const key = first === undefined ? (compared ?? 'nothing') : operationKey(first);
   const more = operations.length > 1 ? ` and ${String(operations.length - 1)} more` : '';
   return `writing ${key}${more}`;
 }

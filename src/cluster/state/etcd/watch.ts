@@ -14,7 +14,7 @@ import { AppError } from '../../../errors.js';
 import { createBackoff } from '../../../lib/retry.js';
 import { isAborted, sleep, unlessAborted } from '../../../lib/sleep.js';
 import type { Log } from '../../../log.js';
-import type { Change, Snapshot, Watch, WatchEvent, WatchListener } from '../state.js';
+import type { KeyChange, StateSnapshot, Watch, WatchEvent, WatchListener } from '../state.js';
 import type { EtcdClient } from './client.js';
 import { endOf, toEntry } from './codec.js';
 
@@ -27,7 +27,7 @@ interface WatchOptions {
   readonly closed: AbortSignal;
   /** How long to wait for etcd's confirmation of a watch. */
   readonly confirmTimeoutMs: number;
-  readonly list: (prefix: string, signal: AbortSignal) => Promise<Snapshot>;
+  readonly list: (prefix: string, signal: AbortSignal) => Promise<StateSnapshot>;
 }
 
 interface Follower {
@@ -196,7 +196,7 @@ export class EtcdWatches {
 
 /** One event per revision, in order. */
 function* toChanges(response: IWatchResponse): Generator<WatchEvent> {
-  let changes: Change[] = [];
+  let changes: KeyChange[] = [];
   let revision = 0;
   for (const { type, kv } of response.events) {
     const at = Number(kv.mod_revision);

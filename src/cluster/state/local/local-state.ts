@@ -10,7 +10,7 @@ import { AppError, type ErrorCode } from '../../../errors.js';
 import { exists } from '../../../lib/files.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { Entry, State } from '../state.js';
-import { type Place, SqliteState } from './sqlite-state.js';
+import { type DatabaseLocation, SqliteState } from './sqlite-state.js';
 import { Tables } from './tables.js';
 
 /** Where the database of a single host is. */
@@ -52,7 +52,7 @@ export async function readLocalState(
   }
 }
 
-class StateFile implements Place {
+class StateFile implements DatabaseLocation {
   readonly #file: string;
   readonly #shown: string;
   #opened: Stats | undefined;

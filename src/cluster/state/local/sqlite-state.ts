@@ -15,7 +15,7 @@ import { randomLeaseId } from '../leases.js';
 import type {
   Entry,
   Lease,
-  Snapshot,
+  StateSnapshot,
   State,
   Transaction,
   TransactResult,
@@ -27,7 +27,7 @@ import { checkTransaction } from '../transaction.js';
 import type { Step, Tables } from './tables.js';
 
 /** Where the database is kept: in a file, or in memory. */
-export interface Place {
+export interface DatabaseLocation {
   /** While this throws, each call fails with that error. */
   open(): Tables;
   /**
@@ -51,7 +51,7 @@ const RETRY_MS = 1000;
 
 /** Implements `State` on the tables of tables.ts. */
 export class SqliteState implements State {
-  readonly #place: Place;
+  readonly #place: DatabaseLocation;
   #opened: Tables | null = null;
   #isClosed = false;
   #waiting: Call[] = [];
@@ -59,7 +59,7 @@ export class SqliteState implements State {
   /** Leases of this process. */
   readonly #held = new Map<string, AbortController>();
 
-  constructor(place: Place) {
+  constructor(place: DatabaseLocation) {
     this.#place = place;
   }
 
@@ -67,7 +67,7 @@ export class SqliteState implements State {
     return this.#read(ctx, (tables) => tables.get(key));
   }
 
-  range(ctx: Ctx, prefix: string): Promise<Snapshot> {
+  range(ctx: Ctx, prefix: string): Promise<StateSnapshot> {
     return this.#read(ctx, (tables) => tables.list(prefix));
   }
 
@@ -160,11 +160,11 @@ export class SqliteState implements State {
     return tables;
   }
 
-  async #read<T>(ctx: Ctx, look: (tables: Tables) => T): Promise<T> {
+  async #read<T>(ctx: Ctx, query: (tables: Tables) => T): Promise<T> {
     await yieldToEventLoop();
     rejectIfOver(ctx);
     try {
-      return look(this.#tables());
+      return query(this.#tables());
     } catch (reason) {
       throw this.#place.explain(reason);
     }

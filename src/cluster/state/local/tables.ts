@@ -4,13 +4,13 @@
  */
 import type { DatabaseSync, SQLOutputValue } from 'node:sqlite';
 import { AppError } from '../../../errors.js';
-import type { Change, Comparison, Entry, Operation, Snapshot, Transaction } from '../state.js';
+import type { KeyChange, Comparison, Entry, Operation, StateSnapshot, Transaction } from '../state.js';
 import { holds } from '../transaction.js';
 
 /** What a write has changed, and the revision after it. */
 export interface Step {
   readonly revision: number;
-  readonly changes: readonly Change[];
+  readonly changes: readonly KeyChange[];
 }
 
 const SCHEMA = `
@@ -74,7 +74,7 @@ export class Tables {
     return row === undefined ? null : entryOf(row);
   }
 
-  list(prefix: string): Snapshot {
+  list(prefix: string): StateSnapshot {
     return { entries: this.#sql.list.all(prefix, prefix + LAST).map(entryOf), revision: this.#revision() };
   }
 
@@ -107,7 +107,7 @@ export class Tables {
     return Number(this.#sql.revision.get()?.['now']);
   }
 
-  #step(work: (next: number) => readonly Change[]): Step {
+  #step(work: (next: number) => readonly KeyChange[]): Step {
     const now = this.#revision();
     const changes = work(now + 1);
     if (changes.length === 0) return { revision: now, changes };
@@ -130,7 +130,7 @@ export class Tables {
     throw new AppError('conflict', 'this write is rejected, because its lease no longer exists: try again');
   }
 
-  #apply(operation: Operation, next: number): Change[] {
+  #apply(operation: Operation, next: number): KeyChange[] {
     if ('delete' in operation) return this.#sql.delete.all(operation.delete).map(deletionOf);
     const { put: key, value, lease } = operation;
     const rows = this.#sql.put.all(key, value, next, next, lease?.id ?? null);
@@ -148,6 +148,6 @@ function entryOf(row: Row): Entry {
   return leaseId === null ? entry : { ...entry, leaseId };
 }
 
-function deletionOf({ key }: Row): Change {
+function deletionOf({ key }: Row): KeyChange {
   return { type: 'delete', key: String(key) };
 }

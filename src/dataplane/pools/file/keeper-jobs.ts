@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { hasEntry } from '../../../lib/untrusted-files.js';
 import { formatSize } from '../../../lib/size.js';
-import { readLine } from '../../roles/role-client.js';
+import { readSocketLine } from '../../roles/role-client.js';
 import { KEEPER_NAME } from '../../roles/role-container.js';
 import { reserveOf } from '../pool-space.js';
 import type { Progress } from '../snapshots.js';
@@ -162,7 +162,7 @@ export async function eraseDirectory(paths: PoolPaths, pool: string, directory: 
   if (!(await onPool(pool, () => hasEntry(directory)))) return;
   await probePool(paths, pool);
   const socket = await paths.letKeeperWork?.('erase', directory).catch(() => undefined);
-  if (socket !== undefined) await readLine(socket);
+  if (socket !== undefined) await readSocketLine(socket);
   socket?.destroy();
   await writeToPool(paths, pool, () => rm(directory, { recursive: true, force: true }));
 }

@@ -16,7 +16,7 @@ import {
   type Transaction,
   type Watch,
 } from '../../../cluster/state/state.js';
-import { keyOf } from '../../../cluster/state/transaction.js';
+import { operationKey } from '../../../cluster/state/transaction.js';
 import type { StoredClaim, KeyState } from './claims.js';
 
 /** What the watches have delivered about a key. */
@@ -114,7 +114,7 @@ export class RegistryView {
 
   /** Waits until the watches have delivered this transaction, so that `stateOf` returns its result. */
   async receive({ then }: Transaction, revision: number, signal: AbortSignal): Promise<void> {
-    const prefixes = new Set(then.map((operation) => prefixOf(keyOf(operation))));
+    const prefixes = new Set(then.map((operation) => prefixOf(operationKey(operation))));
     const isBehind = () => [...prefixes].some((prefix) => (this.#watch(prefix).revision ?? 0) < revision);
     while (isBehind()) await unlessAborted(this.#nextEvent.promise, signal);
   }

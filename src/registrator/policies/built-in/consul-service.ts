@@ -13,7 +13,7 @@
 import { few } from '../../../lib/text.js';
 import { MAX_META_VALUE, marks } from '../../backends/consul/registration.js';
 import { consulKey } from '../../backends/backend.js';
-import type { Service } from './service.js';
+import type { RegisteredService } from './service.js';
 import { endpointOf } from './serving.js';
 
 /** Data of the container for checks that run a command. */
@@ -24,7 +24,7 @@ export interface CheckedContainer {
 }
 
 /** A health check in the form of Consul's API. */
-export type Check = Readonly<Record<string, unknown>>;
+export type ConsulCheck = Readonly<Record<string, unknown>>;
 
 const CHECK_ATTRIBUTES = new Set([
   'check_http',
@@ -50,19 +50,26 @@ const MAX_META_NAME = 128;
 const MAX_ID = 256;
 
 /** Returns the key and the value that register a service at the Consul agent. */
-export function consulEntry(service: Service, container: CheckedContainer): [string, unknown] {
+export function consulEntry(service: RegisteredService, container: CheckedContainer): [string, unknown] {
   const { id, name, tags, port, address, attributes } = service;
   const check = checkOf(service, container);
   const meta = metaOf(attributes);
   return [
     consulKey(id.replace(/[^A-Za-z0-9_.:-]/g, '-').slice(0, MAX_ID)),
-    { Name: name, Tags: tags, Port: port, Address: address, Meta: meta, ...(check ? { Check: check } : {}) },
+    {
+      Name: name,
+      Tags: tags,
+      Port: port,
+      Address: address,
+      Meta: meta,
+      ...(check ? { ConsulCheck: check } : {}),
+    },
   ];
 }
 
 /** What the container asks for, but its registration does not have. */
 export function whatConsulLacks(
-  { checks, attributes }: Service,
+  { checks, attributes }: RegisteredService,
   { scripts }: { scripts: boolean },
 ): string[] {
   const [used, ...unused] = Object.keys(CHECK_KINDS).filter((name) => name in checks);
@@ -84,7 +91,7 @@ export function whatConsulLacks(
 }
 
 /** Builds Consul's check from the attributes of a service. Null if the container defines no check. */
-export function checkOf(service: Service, container: CheckedContainer): Check | null {
+export function checkOf(service: RegisteredService, container: CheckedContainer): ConsulCheck | null {
   const valueOf = (name: string) => service.checks[name] ?? '';
   const [attribute, check] = Object.entries(CHECK_KINDS).find(([name]) => valueOf(name) !== '') ?? [];
   if (attribute === undefined || !check) return null;
@@ -106,7 +113,7 @@ const COMMANDS = new Set(['check_script', 'check_cmd']);
  * Replaces a check whose command is not allowed. Always critical, because nothing reports to this TTL check. Without a check,
  * Consul would treat the service as healthy.
  */
-const FORBIDDEN: Check = {
+const FORBIDDEN: ConsulCheck = {
   TTL: '24h',
   Status: 'critical',
   Notes:
@@ -114,14 +121,14 @@ const FORBIDDEN: Check = {
 };
 
 interface CheckContext {
-  readonly service: Service;
+  readonly service: RegisteredService;
   readonly container: CheckedContainer;
   /** Value of an attribute; empty if the container does not set it. */
   readonly valueOf: (name: string) => string;
 }
 
 /** If a container sets several of these attributes, the first in this list counts. */
-const CHECK_KINDS: Readonly<Record<string, (text: string, context: CheckContext) => Check>> = {
+const CHECK_KINDS: Readonly<Record<string, (text: string, context: CheckContext) => ConsulCheck>> = {
   check_http: (path, { service, valueOf }) => ({
     HTTP: `http://${endpointOf(service)}${fromRoot(path)}`,
     Method: valueOf('check_http_method'),
@@ -155,12 +162,12 @@ function isOn(text: string): boolean {
   return !['', 'false', 'no', '0'].includes(text.toLowerCase());
 }
 
-function substituted(text: string, { address, port }: Service): string {
+function substituted(text: string, { address, port }: RegisteredService): string {
   return text.replaceAll('$SERVICE_IP', () => address).replaceAll('$SERVICE_PORT', () => String(port));
 }
 
 /** Empty and false values are left out, because they are Consul's defaults. */
-function withoutEmpty(check: Check): Check {
+function withoutEmpty(check: ConsulCheck): ConsulCheck {
   return Object.fromEntries(Object.entries(check).filter(([, value]) => value !== '' && value !== false));
 }
 
@@ -169,7 +176,7 @@ function withoutEmpty(check: Check): Check {
  * does not allow in a name become `_`. Values and names that are too long are left out, and so are names that are reserved for
  * Consul and the backend. If there are still too many entries, only the first ones by name are kept.
  */
-export function metaOf(attributes: Service['attributes']): Record<string, string> {
+export function metaOf(attributes: RegisteredService['attributes']): Record<string, string> {
   const fitting = Object.entries(attributes)
     .filter(([name, value]) => !CHECK_ATTRIBUTES.has(name) && Buffer.byteLength(value) <= MAX_META_VALUE)
     .map(([name, value]): [string, string] => [metaName(name), value])

@@ -92,7 +92,7 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
     chars: charsOf(declared),
     name: textOf('name'),
     id: textOf('id'),
-    tags: tagsOf(textOf('tags')),
+    tags: splitTags(textOf('tags')),
     // Any value counts, even "false", as in gliderlabs/registrator.
     ignore: textOf('ignore') !== '',
     isNamedByPort: all.get('name')?.port !== undefined,
@@ -140,7 +140,7 @@ function specificity({ port, protocol }: Item): number {
 }
 
 /** Splits at commas, and removes the spaces around each tag; `\,` is a comma within a tag. */
-export function tagsOf(text: string): string[] {
+export function splitTags(text: string): string[] {
   return text
     .split(/(?<!\\),/)
     .map((tag) => tag.replaceAll('\\,', ',').trim())

@@ -1,5 +1,5 @@
 /** One port of a container, as the policy `services` registers it. */
-export interface Service {
+export interface RegisteredService {
   readonly id: string;
   readonly name: string;
   readonly address: string;

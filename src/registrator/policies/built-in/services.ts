@@ -49,9 +49,9 @@ import {
   metadataOf,
   readDeclaredMetadata,
   type ServiceMetadata,
-  tagsOf,
+  splitTags,
 } from './service-labels.js';
-import type { Service } from './service.js';
+import type { RegisteredService } from './service.js';
 
 const config = z.strictObject({
   layout: z
@@ -138,11 +138,11 @@ function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): R
 }
 
 /** Returns the entry to use if a replica has taken the key. It is a function of its own, so that the closure does not keep the whole inspection in memory. */
-function asReplica(containerId: string, service: Service, given: ServicesConfig) {
+function asReplica(containerId: string, service: RegisteredService, given: ServicesConfig) {
   return () => entryOf(containerId, { ...service, id: replicaId(service.id, containerId) }, given);
 }
 
-function servicesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): Service[] {
+function servicesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): RegisteredService[] {
   const { container, labels } = subject;
   if (container?.running !== true) return [];
   const declared = readDeclaredMetadata(container, labels);
@@ -347,7 +347,7 @@ function serviceOf(
   { port, address, number, isFurther }: Endpoint,
   metadata: ServiceMetadata,
   { given, isOnly }: { given: ServicesConfig; isOnly: boolean },
-): Service {
+): RegisteredService {
   const base = metadata.name || defaultName(details, given) || container;
   const udp = port.protocol === 'udp' ? ['udp'] : [];
   const further = isFurther ? [String(number)] : [];
@@ -359,7 +359,7 @@ function serviceOf(
     port: number,
     exposedPort: port.port,
     protocol: port.protocol,
-    tags: [...new Set([...metadata.tags, ...tagsOf(given.tags), ...udp])],
+    tags: [...new Set([...metadata.tags, ...splitTags(given.tags), ...udp])],
     attributes: metadata.attributes,
     checks: metadata.checks,
   };
@@ -379,7 +379,7 @@ function defaultName(container: Subject['container'], { compatible }: ServicesCo
 
 function entryOf(
   containerId: string,
-  { exposedPort, checks, ...service }: Service,
+  { exposedPort, checks, ...service }: RegisteredService,
   { layout, prefix, domain, ttl, scripts }: ServicesConfig,
 ): [string, unknown] {
   const { id, name, address, port } = service;

@@ -6,10 +6,10 @@ import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
-import type { Whereabouts } from '../../traefik/addresses.js';
+import type { NetworkIdentity } from '../../traefik/addresses.js';
 import type { Endpoint, PortKind, Unreachable } from '../../traefik/endpoints.js';
 import { isInDefaultPool, isInSubnet } from '../../traefik/networks.js';
-import { type PortOfSubject, type Subject, subjectOf } from '../policy.js';
+import { type PortOfSubject, type Subject, policySubjectOf } from '../policy.js';
 import {
   addressOn,
   boundAddress,
@@ -35,12 +35,12 @@ const SET_LABEL = 'set the label loadbalancer.server.port of the service';
 /** The container that has the addresses and publishes the ports: with `network_mode: service:vpn`, that is `vpn`. */
 function networkHolderOf(subject: Subject): Subject {
   if (networkOwnerOf(subject.inspect) === null) return subject;
-  const owner = subjectOf('container', '', asObject(subject.inspect['NetworkOwner']), subject.node);
+  const owner = policySubjectOf('container', '', asObject(subject.inspect['NetworkOwner']), subject.node);
   return { ...owner, labels: subject.labels };
 }
 
 /** What decides whether an address in a label of the container works on other hosts. */
-export function whereaboutsOf(subject: Subject, options: PortOptions): Whereabouts {
+export function networkIdentityOf(subject: Subject, options: PortOptions): NetworkIdentity {
   const holder = networkHolderOf(subject);
   // All hosts reach the network of the host, also through macvlan, and the one that the option names.
   const shared = [subject.node.address, options.ip, addressOn(holder, options.network)];

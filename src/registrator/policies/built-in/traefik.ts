@@ -13,7 +13,7 @@ import { isInvented, MAX_NAME, readBoolean } from '../../traefik/labels.js';
 import { NEWEST, versionPattern } from '../../traefik/versions.js';
 import type { PolicyDefinition, Remarks, Subject } from '../policy.js';
 import { isOneOff, servingOptions, whyNotServing } from './serving.js';
-import { findEndpoint, whereaboutsOf } from './traefik-ports.js';
+import { findEndpoint, networkIdentityOf } from './traefik-ports.js';
 
 const config = z.strictObject({
   version: z
@@ -120,7 +120,7 @@ function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): Publ
   const about = {
     name: subject.name,
     host: subject.node.hostname,
-    ...whereaboutsOf(subject, given),
+    ...networkIdentityOf(subject, given),
     serving: notServing === null,
     prefix,
     labels,

@@ -137,7 +137,7 @@ function start(
     problems: () => ({}),
     lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
-    waiting: { check: () => Promise.resolve(), hear: () => undefined, problems: () => [] },
+    waiting: { check: () => Promise.resolve(), onEvent: () => undefined, problems: () => [] },
     roles: {
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),

@@ -1,7 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { clusterDigest, DATAGRAM_BYTES, decode, encode } from '../../../../src/cluster/discovery/datagram.js';
+import {
+  clusterDigest,
+  DATAGRAM_BYTES,
+  decodeDatagram,
+  encode,
+} from '../../../../src/cluster/discovery/datagram.js';
 import { isPort, readIp } from '../../../../src/cluster/discovery/discovery.js';
 
 const nonce = randomBytes(16);
@@ -12,10 +17,10 @@ const reply = encode({ nonce, cluster, peer });
 
 describe('datagrams of the multicast discovery', () => {
   it('are decoded as they were encoded', () => {
-    expect(decode(query)).toEqual({ nonce, cluster });
-    expect(decode(reply)).toEqual({ nonce, cluster, peer });
+    expect(decodeDatagram(query)).toEqual({ nonce, cluster });
+    expect(decodeDatagram(reply)).toEqual({ nonce, cluster, peer });
     const longest = { host: '1111:2222:3333:4444:5555:6666:7777:8888', port: 65_535 };
-    expect(decode(encode({ nonce, cluster, peer: longest }))?.peer).toEqual(longest);
+    expect(decodeDatagram(encode({ nonce, cluster, peer: longest }))?.peer).toEqual(longest);
   });
 
   it('have the same length, so that a forged sender cannot amplify an attack', () => {
@@ -30,24 +35,24 @@ describe('datagrams of the multicast discovery', () => {
   it('of another version or length are rejected', () => {
     const newer = Buffer.from(query);
     newer.writeUInt8(2, 4);
-    expect(decode(newer)).toBeNull();
-    expect(decode(query.subarray(1))).toBeNull();
-    expect(decode(query.subarray(0, -1))).toBeNull();
-    expect(decode(Buffer.concat([query, Buffer.alloc(1)]))).toBeNull();
+    expect(decodeDatagram(newer)).toBeNull();
+    expect(decodeDatagram(query.subarray(1))).toBeNull();
+    expect(decodeDatagram(query.subarray(0, -1))).toBeNull();
+    expect(decodeDatagram(Buffer.concat([query, Buffer.alloc(1)]))).toBeNull();
   });
 
   it.each(['0.0.0.0', '239.0.0.1', '::', 'fe80::1%lo', 'evil.example.org', ''])(
     'with an invalid host address are rejected: %s',
     (host) => {
-      expect(decode(encode({ nonce, cluster, peer: { host, port: 1 } }))).toBeNull();
+      expect(decodeDatagram(encode({ nonce, cluster, peer: { host, port: 1 } }))).toBeNull();
     },
   );
 
   it('with an invalid port or length are rejected', () => {
-    expect(decode(encode({ nonce, cluster, peer: { ...peer, port: 0 } }))).toBeNull();
+    expect(decodeDatagram(encode({ nonce, cluster, peer: { ...peer, port: 0 } }))).toBeNull();
     const long = Buffer.from(reply);
     long.writeUInt8(255, 40);
-    expect(decode(long)).toBeNull();
+    expect(decodeDatagram(long)).toBeNull();
   });
 
   it('with random bytes never make the decoder throw', () => {
@@ -61,7 +66,7 @@ describe('datagrams of the multicast discovery', () => {
       });
     fc.assert(
       fc.property(fc.oneof(anyBytes, almost), (bytes) => {
-        const { peer: read } = decode(bytes) ?? {};
+        const { peer: read } = decodeDatagram(bytes) ?? {};
         if (read === undefined) return;
         expect(readIp(read.host)).toBe(read.host);
         expect(isPort(read.port)).toBe(true);

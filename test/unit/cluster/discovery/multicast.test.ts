@@ -16,7 +16,12 @@ import {
   neighboursOn,
   ownNetworks,
 } from '../../../../src/cluster/discovery/multicast.js';
-import { clusterDigest, DATAGRAM_BYTES, decode, encode } from '../../../../src/cluster/discovery/datagram.js';
+import {
+  clusterDigest,
+  DATAGRAM_BYTES,
+  decodeDatagram,
+  encode,
+} from '../../../../src/cluster/discovery/datagram.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
 
@@ -112,8 +117,8 @@ describe('discovery by multicast', () => {
     await send(asked);
     await expect.poll(() => heard.length).toBe(1);
     expect(heard[0]).toHaveLength(asked.length);
-    expect(decode(heard[0]!)?.peer).toEqual(self);
-    expect(decode(heard[0]!)?.nonce).toEqual(decode(asked)?.nonce);
+    expect(decodeDatagram(heard[0]!)?.peer).toEqual(self);
+    expect(decodeDatagram(heard[0]!)?.nonce).toEqual(decodeDatagram(asked)?.nonce);
   });
 
   it('ignores malformed datagrams, replies, and queries of other clusters', async () => {
@@ -134,7 +139,7 @@ describe('discovery by multicast', () => {
     await send(last);
     await expect.poll(() => heard.length).toBeGreaterThan(0);
     await delay(100);
-    expect(heard.map((datagram) => decode(datagram)?.nonce)).toEqual([decode(last)?.nonce]);
+    expect(heard.map((datagram) => decodeDatagram(datagram)?.nonce)).toEqual([decodeDatagram(last)?.nonce]);
   });
 
   it('limits its replies to a flood of queries', async () => {
@@ -172,7 +177,7 @@ describe('discovery by multicast', () => {
   it('ignores malformed replies, and replies without the nonce of the query', async () => {
     const { socket, heard } = await stranger({ isMember: true });
     socket.on('message', (datagram, { port, address }) => {
-      const asked = decode(datagram);
+      const asked = decodeDatagram(datagram);
       if (asked === null) return;
       const lie = (host: string, nonce = asked.nonce) =>
         encode({ nonce, cluster: asked.cluster, peer: { host, port: 1 } });
@@ -195,7 +200,7 @@ describe('discovery by multicast', () => {
   it('limits the number of hosts that it accepts', async () => {
     const { socket } = await stranger({ isMember: true });
     socket.on('message', (datagram, { port, address }) => {
-      const asked = decode(datagram)!;
+      const asked = decodeDatagram(datagram)!;
       for (let count = 0; count < 500; count += 1)
         socket.send(
           encode({

@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
 import { EngineClient } from '../../../../src/cluster/docker-api/engine-client.js';
-import type { EngineHost, Hosts } from '../../../../src/cluster/engines/engines.js';
+import type { EngineHost, EngineHosts } from '../../../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { PeerRecord } from '../../../../src/cluster/state/records.js';
 import { stub } from '../../../support/stub.js';
@@ -36,7 +36,7 @@ it('requests share a connection, also after the engine has ended it without noti
 it('a list does not wait for a connection that takes long to open', async () => {
   const other = stub<EngineHost>({ node: 'n2', name: 'two', peer: stub<PeerRecord>({ clientUrl: '' }) });
   const open = () => Promise.withResolvers<Socket>().promise;
-  const engines = { hosts: (): Hosts => [{ node: 'n1', name: 'one', peer: null }, other], open };
+  const engines = { hosts: (): EngineHosts => [{ node: 'n1', name: 'one', peer: null }, other], open };
   const client = new EngineClient({ engines, unavailableMs: () => 0 });
   const ctx = stub<Ctx>({ signal: new AbortController().signal });
   const { missing } = await client.askAll(ctx, { path: '/info', version: '' }, { hosts: [other] });

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { FormerContainers } from '../../../../src/cluster/docker-api/former-containers.js';
 import { HostFiles } from '../../../../src/cluster/docker-api/host-files.js';
-import { chooseHost, explainHost } from '../../../../src/cluster/docker-api/placement.js';
+import { chooseContainerHost, explainHost } from '../../../../src/cluster/docker-api/placement.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';
 
@@ -44,7 +44,7 @@ const deps = () => ({
 });
 
 const create = (spec: ContainerSpec) =>
-  chooseHost(cluster.ctx, deps(), { name: '', spec, isByCompose: true });
+  chooseContainerHost(cluster.ctx, deps(), { name: '', spec, isByCompose: true });
 
 async function explain(spec: object) {
   // The cast: each test gives only the fields that decide the host.

@@ -6,7 +6,7 @@ import {
   headFor,
   parseRequest,
   projectIn,
-  readHead,
+  readRequestHead,
 } from '../../../../src/cluster/docker-api/request.js';
 
 describe('the target of a request', () => {
@@ -46,7 +46,7 @@ describe('the head of a request', () => {
 
   it('is read from several packets, and the rest stays complete', async () => {
     const client = new PassThrough();
-    const reading = readHead(client);
+    const reading = readRequestHead(client);
     for (const part of [head, '\r\n', '\r\nbo', 'dy']) client.write(part);
     const found = await reading;
     expect(found?.head).toBe(head);
@@ -55,7 +55,7 @@ describe('the head of a request', () => {
   });
 
   it('ends with the first empty line, also if its lines end as an engine accepts them', async () => {
-    const found = await readHead(
+    const found = await readRequestHead(
       new PassThrough().end('GET /a HTTP/1.1\nHost: d\n\nGET /b HTTP/1.1\r\n\r\n'),
     );
     expect(String(found?.rest)).toBe('GET /b HTTP/1.1\r\n\r\n');
@@ -65,7 +65,7 @@ describe('the head of a request', () => {
   });
 
   it('is missing if the client closes the connection before', async () => {
-    expect(await readHead(new PassThrough().end('GET'))).toBeNull();
+    expect(await readRequestHead(new PassThrough().end('GET'))).toBeNull();
   });
 
   it('lets the engine close the connection after its answer', () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import {
   findHost,
-  type HostView,
+  type ObservedHost,
   type MemberView,
   type ObservedCluster,
 } from '../../../../src/cluster/members/observation.js';
@@ -13,14 +13,14 @@ const member = (node: string, more: Partial<MemberView> = {}) =>
   viewMember(node, { id: `m-${node}`, ...more });
 
 /** A host and its member. */
-const both = (node: string, ofMember: Partial<MemberView> = {}, ofHost: Partial<HostView> = {}) => ({
+const both = (node: string, ofMember: Partial<MemberView> = {}, ofHost: Partial<ObservedHost> = {}) => ({
   host: host(node, { member: `m-${node}`, ...ofHost }),
   member: member(node, ofMember),
 });
 
 function decide(
-  pairs: readonly { host: HostView; member: MemberView }[],
-  spares: readonly HostView[] = [],
+  pairs: readonly { host: ObservedHost; member: MemberView }[],
+  spares: readonly ObservedHost[] = [],
   more: Partial<ObservedCluster> = {},
 ): MemberStep {
   const {

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { parsePlacement } from '../../../../src/lib/placement.js';
 import { rankHosts } from '../../../../src/cluster/scheduler/built-in.js';
-import type { Host, Needs, Workload } from '../../../../src/cluster/scheduler/scheduler.js';
+import type { CandidateHost, ResourceNeeds, Workload } from '../../../../src/cluster/scheduler/scheduler.js';
 
 const GiB = 2 ** 30;
 
-function host(id: string, more: Partial<Host> = {}): Host {
+function host(id: string, more: Partial<CandidateHost> = {}): CandidateHost {
   return {
     id,
     hostname: `${id}-host`,
@@ -21,7 +21,7 @@ function host(id: string, more: Partial<Host> = {}): Host {
   };
 }
 
-function volume(options: Record<string, string>, needs: Needs = {}): Workload {
+function volume(options: Record<string, string>, needs: ResourceNeeds = {}): Workload {
   const placement = parsePlacement({ strategy: 'spread', ...options }, []);
   if (!placement) throw new Error('no placement');
   return {
@@ -34,13 +34,13 @@ function volume(options: Record<string, string>, needs: Needs = {}): Workload {
 }
 
 /** The chosen host, or the reason why no host is possible. */
-function answer(workload: Workload, ...hosts: readonly Host[]): string {
+function answer(workload: Workload, ...hosts: readonly CandidateHost[]): string {
   const [first] = rankHosts(workload, hosts);
   return first?.isPossible === true ? first.host : (first?.reason ?? '');
 }
 
 describe('a host that', () => {
-  it.each<[string, Partial<Host>, Record<string, string>, Needs, string]>([
+  it.each<[string, Partial<CandidateHost>, Record<string, string>, ResourceNeeds, string]>([
     ['is unavailable', { unavailableMs: 20_400 }, {}, {}, 'has been unavailable for 21 s'],
     ['is drained', { isDrained: true }, {}, {}, 'is drained'],
     ['is not the requested host', {}, { node: 'two' }, {}, 'is not the requested host two'],

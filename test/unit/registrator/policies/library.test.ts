@@ -7,7 +7,7 @@ import {
   createPolicyDirectory,
   type PolicyDirectory,
 } from '../../../../src/registrator/policies/user-policies.js';
-import { type Policy, subjectOf } from '../../../../src/registrator/policies/policy.js';
+import { type Policy, policySubjectOf } from '../../../../src/registrator/policies/policy.js';
 import { Sandbox } from '../../../../src/registrator/policies/sandbox.js';
 import { AppError } from '../../../../src/errors.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -17,7 +17,7 @@ import { eventually } from '../../../support/eventually.js';
 import { type LogLines, createLogLines } from '../../../support/log-lines.js';
 
 const ctx = { log: createLogLines().log, signal: new AbortController().signal, requestId: 'test' };
-const subject = subjectOf(
+const subject = policySubjectOf(
   'container',
   'c1',
   {

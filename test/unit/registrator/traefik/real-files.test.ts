@@ -1,7 +1,7 @@
 /** Labels in the forms that people's Compose files have them. */
 import { describe, expect, it } from 'vitest';
 import { traefik } from '../../../../src/registrator/policies/built-in/traefik.js';
-import { createInstance, subjectOf } from '../../../../src/registrator/policies/policy.js';
+import { createInstance, policySubjectOf } from '../../../../src/registrator/policies/policy.js';
 import { fileFor, http, type MadeUp, refusal, serversByRule } from '../../../support/routes.js';
 
 const SERVICE = 'services.s.loadbalancer';
@@ -353,7 +353,7 @@ describe('a label that Traefik ignores', () => {
   it('is a problem on a service of Swarm', async () => {
     async function problemsOf(Labels: Record<string, string>) {
       const problems: string[] = [];
-      const subject = subjectOf(
+      const subject = policySubjectOf(
         'service',
         's',
         { Spec: { Labels } },

@@ -15,7 +15,7 @@ it('upkeep begins to watch the files of a volume after a driver call, without a 
     sensors: {
       watch: ({ volumeId }) => Promise.resolve(watched.push(volumeId) > 0),
       fingerprintOf: () => Promise.resolve(''),
-      lookAtHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
+      pollHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
   };
   const plugin = await host.start();

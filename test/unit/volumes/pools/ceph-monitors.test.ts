@@ -62,11 +62,11 @@ beforeEach(async () => {
     await service.create(ctx, 'db', { pool: SHARED_POOL });
     await service.create(ctx, 'local', {});
   });
-  const tellInitiator = (_ctx: unknown, id: string, { monitors }: { monitors: readonly string[] }) => {
+  const updateInitiator = (_ctx: unknown, id: string, { monitors }: { monitors: readonly string[] }) => {
     told.set(id, monitors);
     return Promise.resolve();
   };
-  const deps = { records: records(), ceph: { awaitAnswer }, tellInitiator };
+  const deps = { records: records(), ceph: { awaitAnswer }, updateInitiator };
   const following = followMonitors({ ...ctx, signal: life.signal }, deps, 5);
   onTestFinished(() => {
     life.abort();

@@ -11,7 +11,7 @@ const eviction = { schema: 1, volume: 'late', volumeId: ABANDONED, epoch: 0 } as
 
 let host: BareHost;
 
-const evict = (more: { unmadeIn?: string; isLost?: boolean }) =>
+const evict = (more: { incompleteIn?: string; isLost?: boolean }) =>
   host.write({ [keys.eviction('one', ABANDONED)]: records.eviction.encode({ ...eviction, ...more }) });
 
 async function tidy() {
@@ -23,7 +23,7 @@ async function tidy() {
 beforeEach(async () => {
   host = await BareHost.start();
   host.world.backing.set(ABANDONED, 2 ** 30);
-  await evict({ unmadeIn: 'default' });
+  await evict({ incompleteIn: 'default' });
 });
 
 it('deletes such files, and then the record that asks for it', async () => {

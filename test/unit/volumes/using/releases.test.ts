@@ -100,7 +100,7 @@ describe('a mount without a container', () => {
   it('is released when the engine is back, without the timer', async () => {
     plugin.upkeep.follow({ ...ctx, signal: life.signal });
     engineRun = 'second';
-    plugin.upkeep.hear(reconnected);
+    plugin.upkeep.onEvent(reconnected);
     await eventually(async () => {
       expect(await status()).toMatchObject({ mountsHere: 0, attachedTo: '' });
     });
@@ -125,7 +125,7 @@ describe('a mount without a container', () => {
   });
 
   it('stays if only the connection to the engine was lost, because the engine may be copying files', async () => {
-    plugin.upkeep.hear(reconnected);
+    plugin.upkeep.onEvent(reconnected);
     await plugin.upkeep.reconcile(ctx);
     expect(await status()).toMatchObject({ mountsHere: 1 });
   });
@@ -136,7 +136,7 @@ it('a target in use that somebody has killed starts again without the timer', as
   await plugin.service.mount(ctx, 'db', 'a');
   plugin.upkeep.follow({ ...ctx, signal: life.signal });
   host.plane.world.targets.clear();
-  plugin.upkeep.hear(
+  plugin.upkeep.onEvent(
     eventOf('container', 'die', { ...ownAttributes('target'), 'openebs.volume': 'db', exitCode: '137' }),
   );
   await eventually(() => {

@@ -66,7 +66,7 @@ async function beginAndFreeze(): Promise<void> {
 /** The ID of each container is the name of its volume. */
 function hear(action: string, actorId: string, signal = ''): void {
   const event = { type: 'container', action, actorId, attributes: { signal }, scope: 'local', timeNano: '1' };
-  stopping.hear({ kind: 'event', event });
+  stopping.onEvent({ kind: 'event', event });
 }
 
 it('lasts while it is renewed, and ends when it is not', async () => {

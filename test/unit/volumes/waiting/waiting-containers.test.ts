@@ -31,13 +31,13 @@ async function startPlugin({ hasEngineStarted = true } = {}): Promise<void> {
   engine.plugin?.die();
   plugin = engine.plugin = await host.start();
   const gap = { reason: 'connected', detail: '', sinceNano: '0', untilNano: '0' } as const;
-  if (hasEngineStarted) plugin.waiting.hear({ kind: 'gap', gap });
+  if (hasEngineStarted) plugin.waiting.onEvent({ kind: 'gap', gap });
 }
 
 function announce(action: string, name: string): void {
   const timeNano = `${String(Date.now())}000000`;
   const event = { type: 'container', action, actorId: name, attributes: {}, scope: 'local', timeNano };
-  plugin.waiting.hear({ kind: 'event', event });
+  plugin.waiting.onEvent({ kind: 'event', event });
 }
 
 /** Lets the time pass, and the timer check once. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createInstance, keysOf, subjectOf } from '../../../../../src/registrator/policies/policy.js';
+import { createInstance, keysOf, policySubjectOf } from '../../../../../src/registrator/policies/policy.js';
 import { checkOf, metaOf } from '../../../../../src/registrator/policies/built-in/consul-service.js';
 import { services } from '../../../../../src/registrator/policies/built-in/services.js';
 
@@ -125,7 +125,7 @@ describe('the policy services with the layout consul', () => {
     };
     const node = { id: 'n1', hostname: 'host', address: '10.0.0.1' };
     const policy = createInstance(services, 'test', { layout: 'consul', scripts: true });
-    const keys = keysOf(await policy.run(subjectOf('container', container.id, inspect, node)));
+    const keys = keysOf(await policy.run(policySubjectOf('container', container.id, inspect, node)));
     expect([...keys].map(([key, value]): unknown[] => [key, JSON.parse(value)])).toEqual([
       [
         'consul:/host:web-1:80',

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { createInstance, keysOf, subjectOf } from '../../../../../src/registrator/policies/policy.js';
+import { createInstance, keysOf, policySubjectOf } from '../../../../../src/registrator/policies/policy.js';
 import { loadbalancer } from '../../../../../src/registrator/policies/built-in/loadbalancer.js';
 
 const node = { id: 'n1', hostname: 'h', address: '10.0.0.1' };
@@ -24,7 +24,7 @@ async function written(
     ...more,
   };
   const policy = createInstance(loadbalancer, 'test', config);
-  return Object.fromEntries(keysOf(await policy.run(subjectOf('container', 'c1', inspect, node))));
+  return Object.fromEntries(keysOf(await policy.run(policySubjectOf('container', 'c1', inspect, node))));
 }
 
 it('writes the settings of an HTTP service, and an upstream', async () => {

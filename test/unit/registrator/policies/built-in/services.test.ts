@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { createInstance, keysOf, subjectOf } from '../../../../../src/registrator/policies/policy.js';
-import { tagsOf } from '../../../../../src/registrator/policies/built-in/service-labels.js';
+import { createInstance, keysOf, policySubjectOf } from '../../../../../src/registrator/policies/policy.js';
+import { splitTags } from '../../../../../src/registrator/policies/built-in/service-labels.js';
 import { services } from '../../../../../src/registrator/policies/built-in/services.js';
 
 const node = { id: 'n1', hostname: 'hostname', address: '192.168.1.102' };
@@ -53,7 +53,7 @@ async function registered(given: Given, config: object = {}): Promise<Record<str
     expected: (text: string) => said.push(`expected: ${text}`),
     ifTaken: () => undefined,
   };
-  const keys = keysOf(await policy.run(subjectOf('container', 'c1', inspect, node), remarks));
+  const keys = keysOf(await policy.run(policySubjectOf('container', 'c1', inspect, node), remarks));
   return Object.fromEntries(
     [...keys].map(([key, value]) => [key, value.startsWith('{') ? JSON.parse(value) : value]),
   );
@@ -395,7 +395,7 @@ describe('services of containers', () => {
     [',,\\,,,', [',']],
     ['', []],
   ])('have tags separated by commas: %s', (text, tags) => {
-    expect(tagsOf(text)).toEqual(tags);
+    expect(splitTags(text)).toEqual(tags);
   });
 
   it('have passwords in the check for Consul, but not in attributes', async () => {
@@ -440,7 +440,7 @@ describe('services of containers', () => {
       State: { Running: true },
       NetworkSettings: { Ports: { '80/tcp': [{ HostIp: '0.0.0.0', HostPort: '80' }] } },
     };
-    const subject = subjectOf('container', 'c1', inspect, { ...node, address: '' });
+    const subject = policySubjectOf('container', 'c1', inspect, { ...node, address: '' });
     expect(keysOf(await policy.run(subject)).size).toBe(0);
   });
 
