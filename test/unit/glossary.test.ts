@@ -1,12 +1,19 @@
-/** Checks that docs/glossary.md defines the words in the headings and labels of the output, and in the names of commands. */
+/**
+ * Checks that docs/glossary.md defines the words in the headings and labels of the output, and in the names of
+ * commands, and that the code uses no private word for which the trade has its own.
+ */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { commands } from '../../src/cli/commands/all.js';
 
-const entries = Array.from(
-  readFileSync('docs/glossary.md', 'utf8').matchAll(/^- \*\*\[(.+?)\]\(/gm),
-  ([, terms = '']) => terms.toLowerCase().split(', '),
-);
+const [, productSection = '', codeSection = ''] = readFileSync('docs/glossary.md', 'utf8').split(/^## /m);
+
+/** Returns the terms of each entry. */
+function entriesOf(section: string): string[][] {
+  return Array.from(section.matchAll(/^- \*\*\[?([^\]*]+)/gm), ([, terms = '']) =>
+    terms.toLowerCase().split(', '),
+  );
+}
 
 /** Words that the output uses in their usual meaning. A word with a meaning of its own belongs into the glossary. */
 const plain = new Set(
@@ -34,7 +41,7 @@ it('defines each word of a heading, a label or a command that is not plain Engli
     expect(found.length).toBeGreaterThan(30);
     return found;
   });
-  const terms = new Set(entries.flat());
+  const terms = new Set(entriesOf(productSection).flat());
   const isKnown = (text: string) =>
     [text, text.replace(/s$/, '')].some((one) => terms.has(one) || plain.has(one));
   const unknown = [...labels, ...commands.map(({ name }) => name)]
@@ -44,7 +51,49 @@ it('defines each word of a heading, a label or a command that is not plain Engli
   expect([...new Set(unknown)].toSorted().join(' ')).toBe('');
 });
 
-it('is in alphabetical order', () => {
-  const first = entries.map(([term]) => term);
+it.each([
+  ['product', productSection],
+  ['code', codeSection],
+])('has the words of the %s in alphabetical order', (_name, section) => {
+  const first = entriesOf(section).map(([term]) => term);
+  expect(first.length).toBeGreaterThan(20);
   expect(first).toEqual(first.toSorted());
+});
+
+/** Each pattern sees names as lower-case words, and spares ordinary English: "filling the disk", "turn it off". */
+const privateWords = [
+  { pattern: /\bparcels?\b/, instead: 'bundle' },
+  { pattern: /\bfillings\b|\bfilling\b(?! (?:an?|the|it|its|up)\b)/, instead: 'populating' },
+  { pattern: /\b(?:workshops?|workplaces?|shelf|shelves)\b/, instead: 'staging' },
+  { pattern: /\bflaws?\b/, instead: 'failure' },
+  { pattern: /\bdoubt/, instead: 'unknown, ambiguous or warning' },
+  { pattern: /\bwish(?:es)?\b/, instead: 'request' },
+  { pattern: /\b(?:im)?patien(?:ce|t)/, instead: 'timeout' },
+  {
+    pattern: /\b(?:a|has|in|its|next|takes?|the|their|whose) turns?\b|#turns?\b|\bturns? (?:=|ms\b)/,
+    instead: 'lock or queue',
+  },
+  { pattern: /\barrivals?\b|\bis arriving\b/, instead: 'pending join, cutover or takeover' },
+  { pattern: /\bstrangers?\b/, instead: 'unauthenticated caller' },
+];
+
+/** `isInDoubt` becomes `is in doubt`, and `PATIENCE_MS` becomes `patience ms`. */
+function splitNames(source: string): string {
+  return source
+    .replaceAll(/([a-z])([A-Z])/g, '$1 $2')
+    .replaceAll('_', ' ')
+    .toLowerCase();
+}
+
+it('uses no private word in the names and comments of the code', () => {
+  const files = globSync('{src,plugin}/**/*.{ts,tsx,js,c,h,pm,sh}');
+  expect(files.length).toBeGreaterThan(500);
+  const found = files.flatMap((file) => {
+    const words = splitNames(`${file}\n${readFileSync(file, 'utf8')}`);
+    return privateWords.flatMap(({ pattern, instead }) => {
+      const [match] = pattern.exec(words) ?? [];
+      return match === undefined ? [] : [`${file} says "${match}": use ${instead}`];
+    });
+  });
+  expect(found).toEqual([]);
 });
