@@ -83,7 +83,7 @@ const shortBench = (name: string): Step => ({
 const oldCeph: Step = {
   name: 'Ceph 16',
   projects: ['campaign'],
-  files: ['ceph/client', 'ceph/one-writer', 'ceph/pools', 'ceph/store'],
+  files: ['ceph/client', 'ceph/one-writer', 'ceph/pools', 'ceph/pool-contract'],
   env: { ...withImage, LAB_CEPH: '16' },
 };
 
