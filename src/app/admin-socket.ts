@@ -112,7 +112,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
     ...poolRoutes({
       ctx,
       events: serving.events,
-      pools: volumes.pools,
+      pools: volumes.poolService,
       cephPools: volumes.cephPools,
       importImage: volumes.importImage,
       publish: () => maintenance.publishNode(),
@@ -126,18 +126,18 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
   ];
 }
 
-/** Does not measure in a shared pool: that takes long for each volume, and the pool may be away. */
+/** Does not measure in a remote pool: that takes long for each volume, and the pool may be away. */
 async function listVolumes(
   volumes: readonly VolumeView[],
-  { isSharedPool, store }: Volumes['deps'],
+  { pools }: Volumes['deps'],
 ): Promise<VolumesMessage> {
   const found = volumes.map(async (volume) => {
     const { id = '', pool } = volume.status;
-    // The store refuses an ID that the plugin has not created, and one such record must not fail the list.
+    // The pool refuses an ID that the plugin has not created, and one such record must not fail the list.
     const used =
-      !VOLUME_ID.test(id) || pool === undefined || isSharedPool(pool)
+      !VOLUME_ID.test(id) || pool === undefined || pools.of(pool).isRemote
         ? null
-        : await store.allocatedBytes({ pool, volumeId: id });
+        : await pools.of(pool).allocatedBytes({ pool, volumeId: id });
     return { ...volume, usedBytes: used };
   });
   return { volumes: await Promise.all(found) };

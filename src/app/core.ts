@@ -56,8 +56,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     restoreVolume: (id, name) => trashRequests.restore(id, name),
     denyVolumeOnce: (name, call) => driver.denyOnce(name, call),
 
-    store: volumes.store,
-    isSharedPool: deps.isSharedPool,
+    pools: deps.pools,
     cephPools: volumes.cephPools,
     targets: deps.targets,
     fileSystems: volumes.fileSystems,

@@ -21,9 +21,9 @@ export function startOperations(
   core: Core,
   kindsOfServices: readonly OperationKind[],
 ): RunningOperations {
-  const { duplicate, events, failoverAfterMs, liveness, node, operations, records, state, store, work } =
+  const { duplicate, events, failoverAfterMs, liveness, node, operations, pools, records, state, work } =
     core;
-  const resizing = { liveness, node, operations, records, store, upkeep: volumes.upkeep };
+  const resizing = { liveness, node, operations, records, pools, upkeep: volumes.upkeep };
   const kinds = [resizeKind(resizing), ...kindsOfServices];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {

@@ -6,8 +6,8 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { deleteFromTrash, listTrash } from '../dataplane/pools/file/trash.js';
 import { deleteBacking } from '../dataplane/pools/file/file-pool.js';
-import { requireDirectory } from '../dataplane/pools/file/pool-directory.js';
-import type { Store } from '../dataplane/pools/pool.js';
+import { readPoolNames, requireDirectory } from '../dataplane/pools/file/pool-directory.js';
+import type { Pools } from '../dataplane/pools/pools.js';
 import { VOLUME_ID } from '../dataplane/volume-id.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -27,8 +27,8 @@ export interface HostTeardownDeps {
   readonly node: string;
   readonly state: State;
   readonly paths: HostPaths;
-  /** For shared pools. The directories of this host need no store. */
-  readonly store: Pick<Store, 'delete'>;
+  /** Only for shared pools: the teardown deletes the directories of this host directly. */
+  readonly pools: Pools;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
   readonly restart: (why: string) => void;
   readonly paceMs?: number;
@@ -174,7 +174,7 @@ export class HostTeardown {
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.volumes);
   for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
-    // The store refuses such an ID, and the teardown would never end.
+    // The pool refuses such an ID, and the teardown would never end.
     if (!VOLUME_ID.test(record.id)) continue;
     for (const replica of record.replicas.filter((one) => one.node === node)) {
       // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
@@ -183,7 +183,8 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
       await deleteBacking(paths, { pool: replica.pool, volumeId: record.id });
     }
   }
-  for (const deleted of await listTrash(paths)) await deleteFromTrash(paths, deleted);
+  for (const pool of await readPoolNames(paths))
+    for (const deleted of await listTrash(paths, pool).catch(() => [])) await deleteFromTrash(paths, deleted);
 }
 
 /**
@@ -192,7 +193,7 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
  */
 async function deleteSharedVolumes(
   ctx: Ctx,
-  { state, store }: HostTeardownDeps,
+  { pools, state }: HostTeardownDeps,
   { nodes }: TeardownRecord,
 ): Promise<void> {
   const read = async (prefix: string) => (await state.range(ctx, prefix)).entries;
@@ -204,13 +205,16 @@ async function deleteSharedVolumes(
   const silentPools = new Set<string>();
   for (const { id: volumeId, name, replicas } of volumes.filter(({ id }) => !kept.has(id)))
     for (const { pool } of replicas.filter((one) => one.node === null && !silentPools.has(one.pool)))
-      await store.delete({ pool, volumeId }).catch((err: unknown) => {
-        if (hasCode(err, 'unavailable')) silentPools.add(pool);
-        ctx.log.warn(
-          { volume: name, volumeId, pool, err },
-          'cannot delete data from a Ceph pool: see "rbd ls"',
-        );
-      });
+      await pools
+        .of(pool)
+        .delete({ pool, volumeId })
+        .catch((err: unknown) => {
+          if (hasCode(err, 'unavailable')) silentPools.add(pool);
+          ctx.log.warn(
+            { volume: name, volumeId, pool, err },
+            'cannot delete data from a Ceph pool: see "rbd ls"',
+          );
+        });
 }
 
 /** Deletes the decision from shared state. Only a host that has carried it out may do that. */

@@ -14,13 +14,13 @@ import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js'
 import type { VolumeDeps } from '../volumes/deps.js';
 import { describeGrowth, mustFileSystemGrow, withWantedSize } from '../volumes/records/growth.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
-import { activeReplica, replicaOf, storingNode, withController } from '../volumes/records/volume.js';
+import { activeReplica, poolOf, replicaOf, storingNode, withController } from '../volumes/records/volume.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { OperationKind, RunningOperation } from './operation.js';
 import type { Operations } from './operations.js';
 
 /** What a resize works with. */
-export interface ResizeDeps extends Pick<VolumeDeps, 'node' | 'records' | 'store' | 'liveness'> {
+export interface ResizeDeps extends Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'liveness'> {
   readonly upkeep: Pick<Upkeep, 'followGrowth'>;
 }
 
@@ -109,10 +109,12 @@ async function check(deps: ResizeDeps, resize: Resize): Promise<void> {
   const volume = volumeOf(deps, resize);
   // Another resize may have ended since the request.
   rejectIfSmaller(volume, resize.parameters.sizeBytes);
-  await deps.store.verify(replicaOf(volume)).catch((cause: unknown) => {
-    // Not `unavailable`: only the user can bring the data back, so a retry would wait for ever.
-    throw new AppError('conflict', AppError.from(cause).message, { cause });
-  });
+  await poolOf(deps.pools, volume)
+    .verify(replicaOf(volume))
+    .catch((cause: unknown) => {
+      // Not `unavailable`: only the user can bring the data back, so a retry would wait for ever.
+      throw new AppError('conflict', AppError.from(cause).message, { cause });
+    });
 }
 
 async function extendData(ctx: Ctx, deps: ResizeDeps, resize: Resize): Promise<void> {

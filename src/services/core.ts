@@ -12,7 +12,7 @@ import type { Grower } from '../dataplane/file-systems/grower.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { Jobs } from '../dataplane/jobs/jobs.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
-import type { Store } from '../dataplane/pools/pool.js';
+import type { Pools } from '../dataplane/pools/pools.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -81,8 +81,7 @@ export interface Core {
   readonly denyVolumeOnce: (name: string, call: () => Promise<void>) => Promise<void>;
 
   // The data plane.
-  readonly store: Store;
-  readonly isSharedPool: (pool: string) => boolean;
+  readonly pools: Pools;
   readonly cephPools: CephPools;
   readonly targets: Targets;
   readonly fileSystems: FileSystems;

@@ -21,14 +21,14 @@ import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
 import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
-import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/pools/pools.js';
+import { createPools, type SharedPoolKind } from '../dataplane/pools/pools.js';
 import { createFileProtection } from '../dataplane/pools/file/file-protection.js';
-import { createFileStore } from '../dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../dataplane/pools/file/file-pool.js';
 import { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
 import type { PoolPaths } from '../dataplane/pools/file/pool-probe.js';
 import { readPools } from '../dataplane/pools/file/pool-directory.js';
-import { createRbdStore } from '../dataplane/pools/ceph/ceph-pool.js';
-import type { Store } from '../dataplane/pools/pool.js';
+import { createCephPools } from '../dataplane/pools/ceph/ceph-pool.js';
+import { addSharedAccess } from '../dataplane/access/shared-access.js';
 import { createTargets } from '../dataplane/vsm/container-targets.js';
 import { findServedFile } from '../dataplane/vsm/observation.js';
 import type { Engine } from '../docker/engine.js';
@@ -115,9 +115,8 @@ export interface ConnectedVolumes {
 export interface Volumes extends ConnectedVolumes {
   /** For the layers that build on volumes. */
   readonly deps: VolumeDeps;
-  readonly store: Store;
   readonly fileSystems: FileSystems;
-  readonly pools: PoolService;
+  readonly poolService: PoolService;
   readonly ceph: CephClient;
   readonly cephPools: CephPools;
   readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
@@ -135,8 +134,7 @@ export interface Volumes extends ConnectedVolumes {
 /** The adapters that reach the disks, devices and containers of this host. */
 type DataPlane = Pick<
   VolumeDeps,
-  | 'store'
-  | 'isSharedPool'
+  | 'pools'
   | 'protection'
   | 'hiddenFiles'
   | 'targets'
@@ -166,9 +164,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   serveOtherHosts(ctx, parts, plane, helpers);
   const deps = collectDeps(ctx, parts, plane, helpers);
-  const { access, ceph, fileSystems, hostPathOf, store, targets } = plane;
+  const { access, ceph, fileSystems, hostPathOf, pools, targets } = plane;
   const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
-  const { isSharedPool } = deps;
   const searched = {
     node,
     paths,
@@ -176,9 +173,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     roles,
     records,
     liveness,
-    isSharedPool,
     access,
-    store,
+    pools,
     targets,
     engine,
   };
@@ -193,9 +189,16 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   return {
     ...connected,
     deps,
-    store,
     fileSystems,
-    pools: new PoolService(ctx, { node, paths, mounts: parts.poolMounts, store, records, link, cephPools }),
+    poolService: new PoolService(ctx, {
+      node,
+      paths,
+      mounts: parts.poolMounts,
+      pools,
+      records,
+      link,
+      cephPools,
+    }),
     ceph,
     cephPools,
     importImage: (caller, request) => importImage(caller, { ...deps, ...connected, ceph }, request),
@@ -214,8 +217,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
 function serveOtherHosts(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: Helpers): void {
   const { link, node, paths, records } = parts;
   serveMountCounts(ctx, link, helpers.counts);
-  serveReplicas(ctx, link, plane.store);
-  servePoolSpace(ctx, link, { node, records, store: plane.store });
+  serveReplicas(ctx, link, plane.pools);
+  servePoolSpace(ctx, link, { node, records, pools: plane.pools });
   serveHostPools(ctx, link, () => readPools(paths));
   serveIo(ctx, link, { node, use: helpers.use });
 }
@@ -223,32 +226,24 @@ function serveOtherHosts(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helper
 function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {
   const { cache, cluster, config, engine, image, paths, roles } = parts;
   const mounter = createMounter(ctx, paths);
-  const { pools, direct, hiddenFiles } = buildPools(ctx, parts, mounter);
+  const { poolPaths, direct, hiddenFiles } = buildPools(ctx, parts, mounter);
   // This is rounded up, because the engine accepts only whole seconds as a container's stop timeout.
   const drainSeconds = Math.ceil(config.drainTimeoutMs / 1000);
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
   const hostPathOf = followHostMounts(ctx, engine, path.dirname(paths.mountpoint('any')));
   const recordsAreCurrent = () => cache.current;
   const initiators = { roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy };
-  const { ceph, rbd } = buildCeph(ctx, parts, initiators);
-  const local: PoolAdapters = {
-    store: createFileStore({ paths: pools, mounter }),
-    access: createCombinedAccess({ direct, iscsi: createIscsiAccess(initiators) }),
-    isSharedPool: () => false,
-  };
-  // Each kind of shared pool is one entry of this list.
-  const shared = [rbd];
-  const { store, access, isSharedPool } = shared.reduce(addSharedPools, local);
+  const { ceph, cephKind } = buildCeph(ctx, parts);
+  const ownAccess = createCombinedAccess({ direct, iscsi: createIscsiAccess(initiators) });
   return {
-    store,
-    access,
-    isSharedPool,
+    pools: createPools(createFilePools({ paths: poolPaths, mounter }), [cephKind]),
+    access: addSharedAccess(ownAccess, cephKind, createRbdAccess({ ...initiators, ceph })),
     ceph,
-    protection: createFileProtection(pools, mounter),
+    protection: createFileProtection(poolPaths, mounter),
     hiddenFiles,
     targets: createTargets({
       roles,
-      paths: pools,
+      paths: poolPaths,
       mounter,
       cluster,
       image,
@@ -267,24 +262,22 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
 function buildCeph(
   ctx: Ctx,
   { cluster, engine, isBeingTakenDown, jobs, node, paths, records, roles }: VolumesParts,
-  initiators: Parameters<typeof createIscsiAccess>[0],
-): { ceph: CephClient; rbd: SharedPools } {
+): { ceph: CephClient; cephKind: SharedPoolKind } {
   const pools = () => records.cephPools.pools();
   const ceph = createCeph({ roles, paths, engine, cluster, pools, isBeingTakenDown });
-  const store = createRbdStore(ctx, {
+  const kind = createCephPools(ctx, {
     ceph,
     jobs,
     node,
     requireOwned: (caller, pool) => new Ownership(ceph, pool).require(caller, records.clusterId()),
     isAttached: (id) => records.holder(id) !== undefined,
   });
-  const access = createRbdAccess({ ...initiators, ceph });
-  return { ceph, rbd: { has: (pool) => records.cephPools.has(pool), store, access } };
+  return { ceph, cephKind: { ...kind, has: (name) => records.cephPools.has(name) } };
 }
 
 /** These parts need each other: a pool is refused if a mount hides the file of one of its devices. */
 interface LocalPools {
-  readonly pools: PoolPaths;
+  readonly poolPaths: PoolPaths;
   readonly direct: Access;
   readonly hiddenFiles: HiddenFiles;
 }
@@ -301,21 +294,21 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
     usedReplicas: () => records.volumes().filter(isUsed).map(replicaOf),
     findOpenFile: async (id) => (await direct.observe(ctx, id)).file ?? findServedFile(ctx, roles, id),
   });
-  const pools: PoolPaths = {
+  const poolPaths: PoolPaths = {
     ...paths,
     letKeeperWrite: mounter.letKeeperWrite,
     letKeeperWork: mounter.letKeeperWork,
     rejectCovered: (pool) => hiddenFiles.rejectCovered(pool),
   };
   const findHiddenPool = (id: string, file: string) => hiddenFiles.findPool(id, file);
-  const direct = createDirectAccess({ paths: pools, mounter, findHiddenPool });
-  return { pools, direct, hiddenFiles };
+  const direct = createDirectAccess({ paths: poolPaths, mounter, findHiddenPool });
+  return { poolPaths, direct, hiddenFiles };
 }
 
 async function buildHelpers(
   ctx: Ctx,
   parts: VolumesParts,
-  { access, fileSystems, freezer, isSharedPool, store, targets }: DataPlane,
+  { access, fileSystems, freezer, pools, targets }: DataPlane,
   bootId: string,
 ): Promise<Helpers> {
   const { config, duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = parts;
@@ -327,13 +320,12 @@ async function buildHelpers(
     node,
     paths,
     records,
-    store,
-    isSharedPool,
+    pools,
     trashKeepMs,
     duplicate,
     isBeingTakenDown,
   });
-  const balloons = new Balloons({ node, records, liveness, paths, store, trash, fileSystems });
+  const balloons = new Balloons({ node, records, liveness, paths, pools, trash, fileSystems });
   const stopping = new StoppingContainers(engine);
   return {
     counts,
@@ -341,7 +333,7 @@ async function buildHelpers(
     pauses: new WritePauses({ access, fileSystems, freezer, isDeviceInUse, paths, stopping, targets }),
     trash,
     balloons,
-    snapshotSpace: new SnapshotSpace({ store, trash, balloons }),
+    snapshotSpace: new SnapshotSpace({ pools, trash, balloons }),
     use: new VolumeUse({
       node,
       records,
@@ -383,8 +375,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     rejectIfFailedOver: parts.rejectIfFailedOver,
     engine,
     isImportingImage: () => engine.imageState() === 'importing',
-    store: plane.store,
-    isSharedPool: plane.isSharedPool,
+    pools: plane.pools,
     protection: plane.protection,
     hiddenFiles: plane.hiddenFiles,
     targets: plane.targets,

@@ -9,7 +9,7 @@ import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
 import type { FileProtection } from '../dataplane/pools/file/file-protection.js';
 import type { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
-import type { Store } from '../dataplane/pools/pool.js';
+import type { Pools } from '../dataplane/pools/pools.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../cluster/inventory/inventory.js';
@@ -48,9 +48,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly link: Pick<LinkCalls, 'request'>;
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
-  readonly store: Store;
-  /** True for a pool that all hosts reach, and that belongs to none of them. */
-  readonly isSharedPool: (pool: string) => boolean;
+  readonly pools: Pools;
   readonly trash: Trash;
   readonly protection: FileProtection;
   readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch' | 'checkImages'>;

@@ -30,7 +30,7 @@ export type PlaceDeps = Pick<
 >;
 
 /** What it takes to read the options of a new volume. */
-export type OptionDeps = Pick<VolumeDeps, 'defaults' | 'isSharedPool' | 'placementDefaults' | 'records'>;
+export type OptionDeps = Pick<VolumeDeps, 'defaults' | 'pools' | 'placementDefaults' | 'records'>;
 
 /** What a create asks for. */
 export interface NewVolume {
@@ -70,7 +70,7 @@ export interface RankOptions {
  */
 export function readNewVolume(
   ctx: Ctx,
-  { defaults, isSharedPool, placementDefaults, records }: OptionDeps,
+  { defaults, placementDefaults, pools, records }: OptionDeps,
   name: string,
   options: Readonly<Record<string, string>>,
 ): NewVolume {
@@ -87,7 +87,7 @@ export function readNewVolume(
     ctx.log.warn({ err: AppError.from(reason) }, "ignoring the cluster's default placement: cannot read it");
   }
   const placement = parsePlacement(joined, [placementDefaults, ofCluster]);
-  return { name, spec, placement, isShared: isSharedPool(spec.pool) };
+  return { name, spec, placement, isShared: !pools.of(spec.pool).hasHost };
 }
 
 /** DEFAULT_POOL overrides the cluster's default. A volume that exists matches a repeated create, even if that default has changed since. */

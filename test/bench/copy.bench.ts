@@ -34,7 +34,7 @@ async function measure(copy: () => Promise<() => Promise<unknown>>): Promise<Tim
 }
 
 async function copyByKeeper() {
-  const copy = await copyFile(host.ctx, host.pools, { pool, source, directory, mode: 'copy' });
+  const copy = await copyFile(host.ctx, host.poolPaths, { pool, source, directory, mode: 'copy' });
   return () => copy.synced(host.ctx);
 }
 

@@ -53,13 +53,13 @@ async function copyOverTls({ server: { certificate, key } }: Certificates): Prom
 
 test('measures the passes of a move', async () => {
   for (const pool of ['old', 'new']) mkdirSync(host.directoryOf(pool), { recursive: true });
-  const store = host.startStore();
-  await store.create(ctx, source, () => Promise.resolve(false));
+  const pools = host.startPools();
+  await pools.of(source.pool).create(ctx, source, () => Promise.resolve(false));
   const dd = (...args: string[]) => run('dd', ...args, 'status=none');
   const random = ['if=/dev/urandom', `of=${host.fileOf(source)}`, 'bs=1M', 'iflag=fullblock'];
   for (const start of starts)
     dd(...random, 'conv=notrunc,fsync', `seek=${String(start / MIB)}`, `count=${String(PIECE_MIB)}`);
-  const links = await startReplicaLinks(host, store);
+  const links = await startReplicaLinks(host, pools);
   const pull = { volume: 'db', from: OTHER_HOST, source, pool: 'new', progress: () => undefined };
   const [plain, first, last]: [number[], number[], number[]] = [[], [], []];
   for (let round = 0; round < SLOW_ROUNDS; round++) {
@@ -69,7 +69,7 @@ test('measures the passes of a move', async () => {
     rmSync(join(host.directoryOf('new'), 'copy.img'));
     first.push(await timedMs(() => pullReplica(ctx, links, { ...pull, isLast: false })));
     last.push(await timedMs(() => pullReplica(ctx, links, { ...pull, isLast: true })));
-    await store.transfers.discard({ ...source, pool: 'new' });
+    await pools.of('new').transfers.discard({ ...source, pool: 'new' });
   }
   const speed = (times: number[]) => (BULK_MIB * 1000) / median(times);
   atLeast('move: first pass over the link', speed(first), {

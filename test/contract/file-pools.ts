@@ -1,4 +1,4 @@
-/** Gives the file store to the suites of snapshots and transfers. */
+/** Gives file pools to the suites of snapshots and transfers. */
 import { rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type PoolHost, run } from '../support/real-pools.js';
@@ -19,11 +19,10 @@ function fillPool(host: PoolHost, pool: string): Disposable {
   };
 }
 
-/** Returns the store of a plugin that has just started, with a pool that is named after its file system. */
+/** Returns a pool of a plugin that has just started. It is named after its file system. */
 export function startFiles(host: PoolHost, pool: string): SnapshotsUnderTest {
   return {
-    store: host.startStore(),
-    pool,
+    pool: host.startPools().of(pool),
     sharesBlocks: pool !== 'ext4',
     write: (replica, text) => {
       host.write(replica, text);
@@ -31,6 +30,6 @@ export function startFiles(host: PoolHost, pool: string): SnapshotsUnderTest {
     read: (replica) => host.read(replica),
     use: (replica) => host.mounter.lockFile(host.ctx, host.fileOf(replica)),
     fillPool: () => fillPool(host, pool),
-    restart: () => host.startStore(),
+    restart: () => host.startPools().of(pool),
   };
 }

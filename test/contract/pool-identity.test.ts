@@ -1,4 +1,4 @@
-/** What the file store makes of pools that somebody has moved, unmounted or mixed up. The disks are file systems in memory. */
+/** File pools that somebody has moved, unmounted or mixed up. The disks are file systems in memory. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import {
   identifyBacking,
   inodeOf,
@@ -16,10 +16,11 @@ import {
   releaseFile,
 } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';
-import { LostDataError, type Replica, type Store } from '../../src/dataplane/pools/pool.js';
+import { LostDataError, type Replica } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
-import { storeMounter } from '../fakes/mounter.js';
+import { poolMounter } from '../fakes/mounter.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const db: Replica = {
@@ -32,19 +33,21 @@ const db: Replica = {
 const next: Replica = { ...db, volumeId: 'v222222222' };
 
 let root: string;
-let pools: string;
-let store: Store;
+let poolsDirectory: string;
+let pools: PoolKind;
 
-const sh = (script: string) => execFileSync('sh', ['-ec', script], { cwd: pools, encoding: 'utf8' }).trim();
-const create = (replica: Replica) => store.create(ctx, replica, () => Promise.resolve(false));
+const sh = (script: string) =>
+  execFileSync('sh', ['-ec', script], { cwd: poolsDirectory, encoding: 'utf8' }).trim();
+const create = (replica: Replica) =>
+  pools.of(replica.pool).create(ctx, replica, () => Promise.resolve(false));
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'pools-'));
   const paths = createHostPaths(root, '/mnt');
-  pools = paths.view(paths.pools);
-  mkdirSync(pools, { recursive: true });
+  poolsDirectory = paths.view(paths.pools);
+  mkdirSync(poolsDirectory, { recursive: true });
   sh('mkdir one two ../disk; mount -t tmpfs -o size=512M disk ../disk');
-  store = createFileStore({ paths, mounter: storeMounter });
+  pools = createFilePools({ paths, mounter: poolMounter });
 });
 
 afterEach(() => {
@@ -62,15 +65,15 @@ it.each([
     await create(db);
     const id = sh('cat one/.openebs-pool');
     sh(`${move}; mount --bind ../disk one`);
-    await store.verify(db);
+    await pools.of(db.pool).verify(db);
     expect(sh('cat one/.openebs-pool') === id).toBe(keepsId);
     const below = sh('umount -l one; find one');
-    await expect(store.verify(db)).rejects.toThrow(/mount it/);
-    await expect(store.requirePool('one')).rejects.toThrow(/mount it/);
+    await expect(pools.of(db.pool).verify(db)).rejects.toThrow(/mount it/);
+    await expect(pools.of('one').requireData()).rejects.toThrow(/mount it/);
     await expect(create(next)).rejects.toThrow('is not mounted');
     expect(sh('find one')).toBe(below);
     sh('mount --bind ../disk one');
-    await store.verify(db);
+    await pools.of(db.pool).verify(db);
     await create(next);
   },
 );
@@ -96,10 +99,10 @@ it.each([
         .then(checks.shift())
         .then(() => 'clear' as const);
     const paths = { ...createHostPaths(root, '/mnt'), rejectCovered };
-    const check = createFileStore({ paths, mounter: storeMounter }).requireDisk('one');
+    const check = createFilePools({ paths, mounter: poolMounter }).of('one').requireDisk();
     expect(await check.catch((reason: unknown) => reason)).toBe(isUnmounted ? undefined : covered);
     sh('! mountpoint -q one || umount -l one');
-    await store.verify(db);
+    await pools.of(db.pool).verify(db);
   },
 );
 
@@ -112,10 +115,10 @@ it.each([
     await create(db);
     sh('cp -a one/. ../disk/; mount --bind ../disk one');
     const paths = { ...createHostPaths(root, '/mnt'), rejectCovered: () => Promise.resolve(search) };
-    await createFileStore({ paths, mounter: storeMounter }).requireDisk('one');
+    await createFilePools({ paths, mounter: poolMounter }).of('one').requireDisk();
     sh('umount -l one');
-    if (isOwn) await expect(store.verify(db)).rejects.toThrow('is not mounted');
-    else await store.verify(db);
+    if (isOwn) await expect(pools.of(db.pool).verify(db)).rejects.toThrow('is not mounted');
+    else await pools.of(db.pool).verify(db);
   },
 );
 
@@ -152,11 +155,13 @@ it('a missing disk is noticed if the directory of all pools is a disk too', asyn
   sh('mkdir one');
   await create(db);
   sh('cp -a one/. ../disk/; mount --bind ../disk one');
-  await store.verify(db);
+  await pools.of(db.pool).verify(db);
   sh('umount -l one');
-  await expect(store.verify(db)).rejects.toThrow('is not mounted: mount it at /var/lib/openebs/pools/one.');
+  await expect(pools.of(db.pool).verify(db)).rejects.toThrow(
+    'is not mounted: mount it at /var/lib/openebs/pools/one.',
+  );
   sh('rm ../pool-disks/one');
-  await store.verify(db);
+  await pools.of(db.pool).verify(db);
   sh('umount -l ../pools');
   await expect(create(next)).rejects.toThrow('is not mounted: mount it at /var/lib/openebs/pools.');
 });
@@ -164,18 +169,18 @@ it('a missing disk is noticed if the directory of all pools is a disk too', asyn
 it('a marker that mv has left on the system disk is no pool, even if the new disk was never mounted', async () => {
   await create(db);
   sh('mv one/* ../disk/');
-  await expect(store.requirePool('one')).rejects.toBeInstanceOf(LostDataError);
+  await expect(pools.of('one').requireData()).rejects.toBeInstanceOf(LostDataError);
 });
 
 it('the marker proves the disk of a pool that has lost all its data, unless the pool has moved on', async () => {
   sh('mount --bind ../disk one');
   await create(db);
   sh('mv one/* two/');
-  await store.requirePool('one');
+  await pools.of('one').requireData();
   sh('umount -l one; mount -t tmpfs disk one; mv two/* one/');
-  await store.verify(db);
+  await pools.of(db.pool).verify(db);
   sh('umount -l one; mount --bind ../disk one');
-  await expect(store.requirePool('one')).rejects.toBeInstanceOf(LostDataError);
+  await expect(pools.of('one').requireData()).rejects.toBeInstanceOf(LostDataError);
 });
 
 it('two pools that are mixed up are refused, until the marker is deleted', async () => {
@@ -183,10 +188,10 @@ it('two pools that are mixed up are refused, until the marker is deleted', async
   await create({ ...next, pool: 'two' });
   sh('mv one three; mv two one; mv three two');
   const refusal = 'pool one has the disk or directory of pool two';
-  await expect(store.requirePool('one')).rejects.toThrow(refusal);
+  await expect(pools.of('one').requireData()).rejects.toThrow(refusal);
   await expect(create(db)).rejects.toThrow(refusal);
   sh('rm one/.openebs-pool');
-  await store.verify(next);
+  await pools.of(next.pool).verify(next);
 });
 
 it.each(['rm -r ../pool-ids', 'echo damaged >one/.openebs-pool', 'echo damaged >../pool-ids/one'])(
@@ -194,7 +199,7 @@ it.each(['rm -r ../pool-ids', 'echo damaged >one/.openebs-pool', 'echo damaged >
   async (damage) => {
     await create(db);
     sh(damage);
-    await store.verify(db);
+    await pools.of(db.pool).verify(db);
     expect(sh('cat ../pool-ids/one')).toBe(sh('cat one/.openebs-pool'));
   },
 );

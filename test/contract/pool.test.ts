@@ -1,4 +1,4 @@
-/** The real file store, and the fake with which the volume service is tested, pass the same suite. */
+/** The real file pool, and the fakes with which the volume service is tested, pass the same suite. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,30 +6,30 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/pools/file/layout.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import type { Pool } from '../../src/dataplane/pools/pool.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
-import { storeMounter } from '../fakes/mounter.js';
+import { poolMounter } from '../fakes/mounter.js';
 import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
-import type { StoreWorld } from '../fakes/pool.js';
+import type { PoolWorld } from '../fakes/pool.js';
 import { describeMoveMarks } from './move-marks-contract.js';
-import { describeStore, type StoreUnderTest } from './pool-contract.js';
+import { describePool, type PoolUnderTest } from './pool-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
-function startFileStore(beforeMount?: (paths: HostPaths) => void): StoreUnderTest {
-  const root = mkdtempSync(join(tmpdir(), 'store-'));
+function startFilePool(beforeMount?: (paths: HostPaths) => void): PoolUnderTest {
+  const root = mkdtempSync(join(tmpdir(), 'pool-'));
   const paths = createHostPaths(root, '/mnt');
-  const pool = paths.view(paths.pool('default'));
-  mkdirSync(pool, { recursive: true });
+  const directory = paths.view(paths.pool('default'));
+  mkdirSync(directory, { recursive: true });
   beforeMount?.(paths);
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512M', 'pool', pool]);
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512M', 'pool', directory]);
   // Lazy, because a lab host that has started meanwhile has a copy of the mount.
-  const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', pool]);
+  const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', directory]);
   return {
-    store: createFileStore({ paths, mounter: storeMounter }),
+    pool: createFilePools({ paths, mounter: poolMounter }).of('default'),
     lose(replica) {
       rmSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
     },
@@ -37,7 +37,7 @@ function startFileStore(beforeMount?: (paths: HostPaths) => void): StoreUnderTes
       truncateSync(paths.view(backingFile(paths, replica)), sizeBytes);
     },
     hidePool: unmount,
-    fillPool: () => execFileSync('mount', ['-o', 'remount,size=1M', pool]),
+    fillPool: () => execFileSync('mount', ['-o', 'remount,size=1M', directory]),
     close() {
       unmount();
       rmSync(root, { recursive: true });
@@ -53,11 +53,11 @@ const replica = {
   isThick: false,
 };
 
-describeStore('of files', ctx, startFileStore);
-describeMoveMarks('of files', ctx, startFileStore);
+describePool('of files', ctx, startFilePool);
+describeMoveMarks('of files', ctx, startFilePool);
 
-it('the store of files neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
-  const world = startFileStore((paths) => {
+it('a file pool neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
+  const world = startFilePool((paths) => {
     const copy = paths.view(trashDirectory(paths, replica, Date.now()));
     mkdirSync(copy);
     writeFileSync(join(copy, 'disk.img'), 'old');
@@ -65,32 +65,32 @@ it('the store of files neither restores nor purges an old copy below the mountpo
   onTestFinished(() => {
     world.close();
   });
-  const { store } = world;
-  await store.requireSpace(replica.pool);
+  const { pool } = world;
+  await pool.requireSpace();
   world.hidePool();
-  await expect(store.restore(replica)).rejects.toThrow('is not mounted');
-  await expect(store.purge(replica)).rejects.toThrow('is not mounted');
-  expect(await store.findInTrash(replica)).toMatchObject({ hasData: true });
+  await expect(pool.restore(replica)).rejects.toThrow('is not mounted');
+  await expect(pool.purge(replica)).rejects.toThrow('is not mounted');
+  expect(await pool.findInTrash(replica)).toMatchObject({ hasData: true });
 });
 
-it('the store of files lists its trash although one directory in it is damaged', async () => {
+it('a file pool lists its trash although one directory in it is damaged', async () => {
   let damaged = '';
-  const world = startFileStore((paths) => {
+  const world = startFilePool((paths) => {
     damaged = paths.view(trashDirectory(paths, { ...replica, volumeId: 'v222222222' }, 1));
   });
   onTestFinished(() => {
     world.close();
   });
   mkdirSync(join(damaged, 'volume.json'), { recursive: true });
-  await world.store.create(ctx, replica, () => Promise.resolve(false));
-  await world.store.trash(replica, '');
-  expect(await world.store.listTrash()).toMatchObject([{ volumeId: replica.volumeId }]);
+  await world.pool.create(ctx, replica, () => Promise.resolve(false));
+  await world.pool.trash(replica, '');
+  expect(await world.pool.listTrash()).toMatchObject([{ volumeId: replica.volumeId }]);
 });
 
-function startFakeStore(store: Store, world: StoreWorld): StoreUnderTest {
+function startFakePool(pool: Pool, world: PoolWorld): PoolUnderTest {
   world.hasOwnDisk = true;
   return {
-    store,
+    pool,
     lose: ({ volumeId }) => world.backing.delete(volumeId),
     truncate: ({ volumeId }, sizeBytes) => world.backing.set(volumeId, sizeBytes),
     hidePool: () => (world.emptyPool = true),
@@ -99,18 +99,20 @@ function startFakeStore(store: Store, world: StoreWorld): StoreUnderTest {
   };
 }
 
-function startMemoryStore(): StoreUnderTest {
-  const { store, world } = createFakeDataPlane();
-  return startFakeStore(store, world);
+function startMemoryPool(): PoolUnderTest {
+  const { pool, world } = createFakeDataPlane();
+  return startFakePool(pool, world);
 }
 
-describeStore('in memory', ctx, startMemoryStore);
-describeMoveMarks('in memory', ctx, startMemoryStore);
+describePool('in memory', ctx, startMemoryPool);
+describeMoveMarks('in memory', ctx, startMemoryPool);
 
-function startSharedStore(): StoreUnderTest {
-  const pool = new FakeSharedPool();
-  return startFakeStore(pool.connect(createFakeDataPlane()).store, pool.world);
+function startSharedPool(): PoolUnderTest {
+  const shared = new FakeSharedPool();
+  const pool = shared.connect(createFakeDataPlane()).pools.of(SHARED_POOL);
+  // In the trash of the fake, each replica takes its whole size.
+  return { ...startFakePool(pool, shared.world), occupy: () => Promise.resolve() };
 }
 
-describeStore('of a shared pool, beside that of the host', ctx, startSharedStore, SHARED_POOL);
-describeMoveMarks('of a shared pool', ctx, startSharedStore, SHARED_POOL);
+describePool('in memory that hosts share', ctx, startSharedPool, SHARED_POOL);
+describeMoveMarks('of a shared pool', ctx, startSharedPool, SHARED_POOL);

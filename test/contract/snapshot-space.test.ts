@@ -14,32 +14,33 @@ let count = 0;
 
 /** A new pool, and what reserves space in it. */
 class World {
-  readonly pool = `pool${String((count += 1))}`;
-  readonly store = host.startStore();
+  readonly name = `pool${String((count += 1))}`;
+  readonly pools = host.startPools();
+  readonly pool = this.pools.of(this.name);
   readonly space: SnapshotSpace;
 
   constructor(fs: PoolFileSystem, hint: SnapshotSpaceDeps['trash']['hint'] = () => Promise.resolve('')) {
-    host.addPool(this.pool, fs, '512M');
+    host.addPool(this.name, fs, '512M');
     const balloons = { adjust: () => Promise.resolve(), claimsFell: () => undefined };
-    this.space = new SnapshotSpace({ store: this.store, trash: { hint }, balloons });
+    this.space = new SnapshotSpace({ pools: this.pools, trash: { hint }, balloons });
   }
 
   record(provision: VolumeRecord['provision'] = 'thin'): VolumeRecord {
     const id = `v${String((count += 1)).padStart(9, '0')}`;
-    return { ...readyVolumeWith({ pool: this.pool, sizeBytes: 64 * MIB }), id, provision };
+    return { ...readyVolumeWith({ pool: this.name, sizeBytes: 64 * MIB }), id, provision };
   }
 
   async addVolume(writtenMib: number, provision?: VolumeRecord['provision']): Promise<VolumeRecord> {
     const volume = this.record(provision);
-    await this.store.create(ctx, replicaOf(volume), () => Promise.resolve(false));
+    await this.pool.create(ctx, replicaOf(volume), () => Promise.resolve(false));
     write(volume, { bytes: MIB, every: MIB, times: writtenMib });
     return volume;
   }
 
   /** Lets another program take all but so much of what snapshots may take: what exceeds 1.5 times the reserve. */
   async leave(mib: number): Promise<void> {
-    const { freeBytes } = await this.store.diskOf(this.pool);
-    const file = `${host.directoryOf(this.pool)}/filler${String((count += 1))}`;
+    const { freeBytes } = await this.pool.disk();
+    const file = `${host.directoryOf(this.name)}/filler${String((count += 1))}`;
     run('fallocate', '--length', String(freeBytes - (192 + mib) * MIB), file);
     run('sync', '--file-system', file);
   }
@@ -48,19 +49,19 @@ class World {
     const replica = replicaOf(volume);
     using room = await this.space.reserve(ctx, { action: 'snapshot', volume });
     whileReserved?.();
-    await this.store.snapshots.capture(ctx, replica, name, room.progress);
+    await this.pool.snapshots.capture(ctx, replica, name, room.progress);
     await room.confirm(ctx);
     const label = { name, kind: 'manual', createdAt: '2026-01-01T00:00:00Z', operation: name } as const;
-    await this.store.snapshots.commit(ctx, replica, label);
+    await this.pool.snapshots.commit(ctx, replica, label);
   }
 
   async claimedMib(): Promise<number> {
-    await this.store.claims.recount(this.pool);
-    return ((await this.store.diskOf(this.pool)).claimedBytes ?? 0) / MIB;
+    await this.pool.recountClaims();
+    return ((await this.pool.disk()).claimedBytes ?? 0) / MIB;
   }
 
   diskFreeMib(): number {
-    const { bavail, bsize } = statfsSync(host.directoryOf(this.pool));
+    const { bavail, bsize } = statfsSync(host.directoryOf(this.name));
     return (bavail * bsize) / MIB;
   }
 }
@@ -89,31 +90,31 @@ describe.each(['xfs', 'btrfs'] as const)('on %s', (fs) => {
     expect(await world.claimedMib()).toBe(16);
     write(volume, { bytes: MIB, every: MIB, times: 4 });
     expect(await world.claimedMib()).toBe(12);
-    await world.store.trash(replicaOf(volume), '');
-    expect((await world.store.diskOf(world.pool)).claimedBytes).toBeUndefined();
-    await world.store.restore(replicaOf(volume));
-    expect((await world.store.diskOf(world.pool)).claimedBytes).toBe(12 * MIB);
+    await world.pool.trash(replicaOf(volume), '');
+    expect((await world.pool.disk()).claimedBytes).toBeUndefined();
+    await world.pool.restore(replicaOf(volume));
+    expect((await world.pool.disk()).claimedBytes).toBe(12 * MIB);
   });
 });
 
 it('blocks that only another program shares are not claimed, but those of a clone without a snapshot are', async () => {
   const world = new World('xfs');
   const [volume, clone] = [await world.addVolume(16), world.record()];
-  run('cp', '--reflink=always', host.fileOf(replicaOf(volume)), `${host.directoryOf(world.pool)}/backup`);
+  run('cp', '--reflink=always', host.fileOf(replicaOf(volume)), `${host.directoryOf(world.name)}/backup`);
   expect(await world.claimedMib()).toBe(0);
   await world.snapshot(volume, 'one');
   const source = { allocatedBytes: 16 * MIB };
   const room = await world.space.reserve(ctx, { action: 'clone', volume: clone, source });
   const origin = replicaOf(volume);
-  await world.store.snapshots.clone(ctx, replicaOf(clone), { origin, name: 'one', progress: room.progress });
+  await world.pool.snapshots.clone(ctx, replicaOf(clone), { origin, name: 'one', progress: room.progress });
   room.release();
   write(clone, { bytes: MIB, every: MIB, times: 4 });
-  await world.store.trash(replicaOf(clone), '');
-  const trashed = (await world.store.listTrash()).find(({ volumeId }) => volumeId === clone.id);
+  await world.pool.trash(replicaOf(clone), '');
+  const trashed = (await world.pool.listTrash()).find(({ volumeId }) => volumeId === clone.id);
   // A purge would free only what the clone has written itself.
   expect(Math.round((trashed?.allocatedBytes ?? 0) / MIB)).toBe(4);
-  await world.store.restore(replicaOf(clone));
-  await world.store.delete(origin);
+  await world.pool.restore(replicaOf(clone));
+  await world.pool.delete(origin);
   expect(await world.claimedMib()).toBe(12);
 });
 

@@ -1,15 +1,14 @@
-/** What the `Snapshots` of each store must do. See snapshots.test.ts for the adapters that pass it. */
+/** What the `Snapshots` of each pool must do. See snapshots.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { SnapshotLabel } from '../../src/dataplane/pools/snapshots.js';
-import type { Replica, ReplicaKey, Store } from '../../src/dataplane/pools/pool.js';
+import type { Replica, ReplicaKey, Pool } from '../../src/dataplane/pools/pool.js';
 
-/** A store with a pool, and what can happen to its data. `write` may return a promise. */
+/** A pool, and what can happen to its data. `write` may return a promise. */
 export interface SnapshotsUnderTest {
-  readonly store: Store;
-  readonly pool: string;
+  readonly pool: Pool;
   readonly sharesBlocks: boolean;
-  readonly isCeph?: boolean;
+
   /** Writes a short text into the data, as a container would. */
   write(replica: ReplicaKey, text: string): unknown;
   read(replica: ReplicaKey): string | Promise<string>;
@@ -17,8 +16,8 @@ export interface SnapshotsUnderTest {
   use(replica: ReplicaKey): Promise<AsyncDisposable>;
   /** Takes all space of the pool, until the result is disposed of. */
   fillPool(): Disposable | Promise<AsyncDisposable>;
-  /** Returns the store after a restart of the plugin. */
-  restart(): Store;
+  /** Returns the pool after a restart of the plugin. */
+  restart(): Pool;
 }
 
 const MIB = 2 ** 20;
@@ -35,47 +34,47 @@ export const labelOf = (name: string, more: Partial<SnapshotLabel> = {}): Snapsh
 export function describeSnapshots(title: string, ctx: Ctx, start: () => SnapshotsUnderTest): void {
   describe(`the snapshots ${title}`, () => {
     let world: SnapshotsUnderTest;
-    let store: Store;
+    let pool: Pool;
     let one: Replica;
     let other: Replica;
     beforeEach(async () => {
       world = start();
-      store = world.store;
-      one = { pool: world.pool, volumeId: 'v111111111', sizeBytes: 8 * MIB, generation: 1, isThick: false };
+      pool = world.pool;
+      one = { pool: pool.name, volumeId: 'v111111111', sizeBytes: 8 * MIB, generation: 1, isThick: false };
       other = { ...one, volumeId: 'v222222222' };
-      await store.create(ctx, one, () => Promise.resolve(false));
+      await pool.create(ctx, one, () => Promise.resolve(false));
     });
     afterEach(async () => {
-      for (const replica of [one, other]) await store.delete(replica);
+      for (const replica of [one, other]) await pool.delete(replica);
     });
 
     /** The snapshot has its name as its content. */
     async function take(name: string, more?: Partial<SnapshotLabel>) {
       await world.write(one, name);
-      await store.snapshots.capture(ctx, one, name, ignore);
-      return store.snapshots.commit(ctx, one, labelOf(name, more));
+      await pool.snapshots.capture(ctx, one, name, ignore);
+      return pool.snapshots.commit(ctx, one, labelOf(name, more));
     }
-    const names = async (replica = one) => (await store.snapshots.list(replica)).map(({ name }) => name);
+    const names = async (replica = one) => (await pool.snapshots.list(replica)).map(({ name }) => name);
     const rollBack = (name: string, kept = 'kept', replica = one) =>
-      store.snapshots.rollBack(ctx, replica, {
+      pool.snapshots.rollBack(ctx, replica, {
         name,
         kept: labelOf(kept, { kind: 'rollback' }),
         progress: ignore,
       });
     const clone = (name: string, replica = other) =>
-      store.snapshots.clone(ctx, replica, { origin: one, name, progress: ignore });
+      pool.snapshots.clone(ctx, replica, { origin: one, name, progress: ignore });
     async function contentOf(name: string, sizeBytes = one.sizeBytes) {
       await clone(name, { ...other, sizeBytes });
       const text = await world.read(other);
-      await store.delete(other);
+      await pool.delete(other);
       return text;
     }
 
     it('keep a private copy that no list shows, and that leaves the name free', async () => {
-      await store.snapshots.capture(ctx, one, 'private', ignore);
-      const copy = await store.snapshots.keepPrivate(ctx, one, 'private', undefined);
+      await pool.snapshots.capture(ctx, one, 'private', ignore);
+      const copy = await pool.snapshots.keepPrivate(ctx, one, 'private', undefined);
       expect(await names()).toEqual([]);
-      await expect(store.snapshots.commit(ctx, one, labelOf('private'))).rejects.toMatchObject({
+      await expect(pool.snapshots.commit(ctx, one, labelOf('private'))).rejects.toMatchObject({
         code: 'not_found',
       });
       await take('private');
@@ -85,17 +84,17 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('say what a snapshot costs', async () => {
       await world.write(one, 'data');
-      expect(await store.snapshots.sharesBlocks(one.pool)).toBe(world.sharesBlocks);
-      const cost = await store.snapshots.estimate(ctx, one);
+      expect(await pool.sharesBlocks()).toBe(world.sharesBlocks);
+      const cost = await pool.snapshots.estimate(ctx, one);
       expect([cost.isInstant, cost.copyBytes === 0]).toEqual([world.sharesBlocks, world.sharesBlocks]);
       expect(cost.copyBytes).toBeLessThanOrEqual(one.sizeBytes);
-      await expect(store.snapshots.estimate(ctx, other)).rejects.toMatchObject({ code: 'unavailable' });
+      await expect(pool.snapshots.estimate(ctx, other)).rejects.toMatchObject({ code: 'unavailable' });
     });
 
     it('keep the data as it was at the capture, and show it only after the commit', async () => {
       await world.write(one, 'at the capture');
       const reports: number[][] = [];
-      await store.snapshots.capture(ctx, one, 'a', (done, total) => reports.push([done, total]));
+      await pool.snapshots.capture(ctx, one, 'a', (done, total) => reports.push([done, total]));
       await world.write(one, 'later');
       expect(await names()).toEqual([]);
       const label = labelOf('a', {
@@ -104,7 +103,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
         project: 'shop',
         fileSystemBytes: 7,
       });
-      const snapshot = await store.snapshots.commit(ctx, one, label);
+      const snapshot = await pool.snapshots.commit(ctx, one, label);
       expect(snapshot).toMatchObject({ ...label, sizeBytes: one.sizeBytes, isCopy: !world.sharesBlocks });
       expect(await world.restart().snapshots.list(one)).toEqual([snapshot]);
       expect([await contentOf('a'), await world.read(one)]).toEqual(['at the capture', 'later']);
@@ -114,11 +113,11 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     it('are in the order of their commits, even if the clock is set back', async () => {
       await take('c', { createdAt: '2030-01-01T00:00:00Z' });
       await take('a', { createdAt: '2020-01-01T00:00:00Z' });
-      await store.snapshots.capture(ctx, one, 'x', ignore);
-      await store.snapshots.capture(ctx, one, 'b', ignore);
-      await Promise.all(['b', 'x'].map((name) => store.snapshots.commit(ctx, one, labelOf(name))));
+      await pool.snapshots.capture(ctx, one, 'x', ignore);
+      await pool.snapshots.capture(ctx, one, 'b', ignore);
+      await Promise.all(['b', 'x'].map((name) => pool.snapshots.commit(ctx, one, labelOf(name))));
       expect((await names()).slice(0, 2)).toEqual(['c', 'a']);
-      await store.snapshots.delete(ctx, one, 'a');
+      await pool.snapshots.delete(ctx, one, 'a');
       await take('a');
       expect((await names()).at(-1)).toBe('a');
       expect(await names()).toHaveLength(4);
@@ -126,35 +125,35 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('accept a repeated commit, but never give a name to a second snapshot', async () => {
       const snapshot = await take('a');
-      expect(await store.snapshots.commit(ctx, one, labelOf('a'))).toEqual(snapshot);
+      expect(await pool.snapshots.commit(ctx, one, labelOf('a'))).toEqual(snapshot);
       await world.write(one, 'other');
-      await store.snapshots.capture(ctx, one, 'a', ignore);
-      const second = store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
+      await pool.snapshots.capture(ctx, one, 'a', ignore);
+      const second = pool.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
       await expect(second).rejects.toMatchObject({ code: 'conflict' });
-      await store.snapshots.discard(one, 'a');
+      await pool.snapshots.discard(one, 'a');
       expect(await contentOf('a')).toBe('a');
     });
 
     it('commit only the last capture, and none that was discarded or is from before a restart', async () => {
       await world.write(one, 'first');
-      await store.snapshots.capture(ctx, one, 'a', ignore);
+      await pool.snapshots.capture(ctx, one, 'a', ignore);
       await take('a');
       expect(await contentOf('a')).toBe('a');
-      for (const name of ['b', 'c']) await store.snapshots.capture(ctx, one, name, ignore);
-      await store.snapshots.discard(one, 'b');
-      await expect(store.snapshots.commit(ctx, one, labelOf('b'))).rejects.toMatchObject({
+      for (const name of ['b', 'c']) await pool.snapshots.capture(ctx, one, name, ignore);
+      await pool.snapshots.discard(one, 'b');
+      await expect(pool.snapshots.commit(ctx, one, labelOf('b'))).rejects.toMatchObject({
         code: 'not_found',
       });
-      store = world.restart();
-      await expect(store.snapshots.commit(ctx, one, labelOf('c'))).rejects.toMatchObject({
+      pool = world.restart();
+      await expect(pool.snapshots.commit(ctx, one, labelOf('c'))).rejects.toMatchObject({
         code: 'not_found',
       });
     });
 
     it('delete one snapshot, also twice, and leave the others', async () => {
       for (const name of ['a', 'b']) await take(name);
-      await store.snapshots.delete(ctx, one, 'a');
-      await store.snapshots.delete(ctx, one, 'a');
+      await pool.snapshots.delete(ctx, one, 'a');
+      await pool.snapshots.delete(ctx, one, 'a');
       expect([await names(), await contentOf('b'), await world.read(one)]).toEqual([['b'], 'b', 'b']);
     });
 
@@ -163,32 +162,32 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await using _ = await world.fillPool();
       await expect(take('b')).rejects.toMatchObject({ code: 'no_space' });
       await expect(clone('a')).rejects.toMatchObject({ code: 'no_space' });
-      expect(await store.sizeOf(other)).toBeNull();
-      await store.snapshots.delete(ctx, one, 'a');
+      expect(await pool.sizeOf(other)).toBeNull();
+      await pool.snapshots.delete(ctx, one, 'a');
       expect(await names()).toEqual([]);
     });
 
     it('go to the trash with their replica and come back, and end with its purge or deletion', async () => {
       await take('a');
-      await store.purge(one);
-      await store.trash(one, '');
-      expect([await names(), await store.list()]).toEqual([['a'], []]);
-      await store.restore(one);
+      await pool.purge(one);
+      await pool.trash(one, '');
+      expect([await names(), await pool.list()]).toEqual([['a'], []]);
+      await pool.restore(one);
       expect(await contentOf('a')).toBe('a');
-      await store.trash(one, '');
-      await store.purge(one);
+      await pool.trash(one, '');
+      await pool.purge(one);
       expect(await names()).toEqual([]);
-      await store.create(ctx, one, () => Promise.resolve(false));
+      await pool.create(ctx, one, () => Promise.resolve(false));
       await take('b');
-      await store.delete(one);
-      expect([await names(), await store.list()]).toEqual([[], []]);
+      await pool.delete(one);
+      expect([await names(), await pool.list()]).toEqual([[], []]);
     });
 
     it('roll back, keep the replaced data as the newest snapshot, and raise the generation', async () => {
       for (const name of ['a', 'b']) await take(name);
       await world.write(one, 'newest');
       expect(await rollBack('a')).toBe(2);
-      await store.verify({ ...one, generation: 2 });
+      await pool.verify({ ...one, generation: 2 });
       expect([await world.read(one), await names()]).toEqual(['a', ['a', 'b', 'kept']]);
       await world.write(one, 'after the rollback');
       expect([await contentOf('a'), await contentOf('kept')]).toEqual(['a', 'newest']);
@@ -200,7 +199,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await take('a');
       await rollBack('a');
       await world.write(one, 'after the rollback');
-      store = world.restart();
+      pool = world.restart();
       expect([await rollBack('a'), await rollBack('a', 'kept', { ...one, generation: 2 })]).toEqual([2, 2]);
       expect([await world.read(one), await names()]).toEqual(['after the rollback', ['a', 'kept']]);
     });
@@ -213,7 +212,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       }
       await expect(rollBack('missing')).rejects.toMatchObject({ code: 'not_found' });
       const kept = labelOf('b', { operation: 'another' });
-      const taken = store.snapshots.rollBack(ctx, one, { name: 'a', kept, progress: ignore });
+      const taken = pool.snapshots.rollBack(ctx, one, { name: 'a', kept, progress: ignore });
       await expect(taken).rejects.toMatchObject({ code: 'conflict' });
       expect([await world.read(one), await names()]).toEqual(['b', ['a', 'b']]);
     });
@@ -222,18 +221,18 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await take('a');
       {
         await using _ = await world.use(one);
-        await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+        await pool.snapshots.prepareRollBack(ctx, one, 'a', ignore);
         await world.write(one, 'the last write');
         await expect(rollBack('a')).rejects.toMatchObject({ code: 'in_use' });
       }
       expect(await names()).toEqual(['a']);
       const progress = () => expect.unreachable('the data is copied again');
-      await store.snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress });
+      await pool.snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress });
       expect([await world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
     });
 
     it('predict that writers wait long for much data only if it is copied', async () => {
-      const { isInstant, holdMs } = await store.snapshots.estimateIn(one.pool, 2 ** 40);
+      const { isInstant, holdMs } = await pool.estimateSnapshot(2 ** 40);
       expect({ isInstant, isLong: holdMs > 1000 }).toEqual({
         isInstant: world.sharesBlocks,
         isLong: !world.sharesBlocks,
@@ -243,23 +242,25 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     it('exchange the data with a snapshot in a full pool, in both directions, except in Ceph', async () => {
       const exchange = (name: string, keepAs: string, replica: Replica) => {
         const kept = labelOf(keepAs, { kind: 'rollback', exchangedWith: { name, fileSystemBytes: MIB } });
-        return store.snapshots.rollBack(ctx, replica, { name, kept, progress: ignore });
+        return pool.snapshots.rollBack(ctx, replica, { name, kept, progress: ignore });
       };
       for (const name of ['a', 'b']) await take(name);
-      expect(await store.snapshots.exchangeClaim(ctx, one, 'a')).toBe(world.isCeph === true ? null : 0);
-      if (world.isCeph === true) return;
-      await expect(store.snapshots.exchangeClaim(ctx, one, 'missing')).rejects.toMatchObject({
+      expect(await pool.snapshots.exchangeClaim(ctx, one, 'a')).toBe(
+        pool.snapshots.rollsBackInPlace ? null : 0,
+      );
+      if (pool.snapshots.rollsBackInPlace) return;
+      await expect(pool.snapshots.exchangeClaim(ctx, one, 'missing')).rejects.toMatchObject({
         code: 'not_found',
       });
-      const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
+      const larger = { ...one, sizeBytes: 16 * MIB, generation: await pool.grow(ctx, one, 16 * MIB) };
       await world.write(one, 'live');
       await using _ = await world.fillPool();
 
       const generation = await exchange('a', 'kept', larger);
-      await store.verify({ ...larger, generation });
+      await pool.verify({ ...larger, generation });
       expect(await world.read(one)).toBe('a');
       expect(await names()).toEqual(['b', 'kept']);
-      expect((await store.snapshots.list(one)).at(-1)?.exchangedWith).toEqual({
+      expect((await pool.snapshots.list(one)).at(-1)?.exchangedWith).toEqual({
         name: 'a',
         fileSystemBytes: MIB,
       });
@@ -274,13 +275,14 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     });
 
     it('wipe only data that nobody uses, and can still roll it back', async () => {
+      if (pool.snapshots.wipe === undefined) return;
       await take('a');
       {
         await using _ = await world.use(one);
-        await expect(store.snapshots.wipe(ctx, one)).rejects.toMatchObject({ code: 'in_use' });
+        await expect(pool.snapshots.wipe(ctx, one)).rejects.toMatchObject({ code: 'in_use' });
       }
-      await store.snapshots.wipe(ctx, one);
-      await store.verify(one);
+      await pool.snapshots.wipe(ctx, one);
+      await pool.verify(one);
       expect(await world.read(one)).not.toBe('a');
       await rollBack('a');
       expect(await world.read(one)).toBe('a');
@@ -288,11 +290,11 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('do not use prepared data of another snapshot, even if that had the same name', async () => {
       await take('a');
-      await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
-      await store.snapshots.delete(ctx, one, 'a');
+      await pool.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+      await pool.snapshots.delete(ctx, one, 'a');
       await world.write(one, 'the second a');
-      await store.snapshots.capture(ctx, one, 'a', ignore);
-      await store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
+      await pool.snapshots.capture(ctx, one, 'a', ignore);
+      await pool.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
       await take('b');
       await rollBack('a');
       expect(await world.read(one)).toBe('the second a');
@@ -300,24 +302,24 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('keep the present size in a rollback across a resize', async () => {
       await take('a');
-      await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
-      const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
-      await store.verify({ ...larger, generation: await rollBack('a', 'kept', larger) });
-      const sizes = (await store.snapshots.list(one)).map(({ sizeBytes }) => sizeBytes / MIB);
-      expect([await store.sizeOf(one), sizes, await world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
+      await pool.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+      const larger = { ...one, sizeBytes: 16 * MIB, generation: await pool.grow(ctx, one, 16 * MIB) };
+      await pool.verify({ ...larger, generation: await rollBack('a', 'kept', larger) });
+      const sizes = (await pool.snapshots.list(one)).map(({ sizeBytes }) => sizeBytes / MIB);
+      expect([await pool.sizeOf(one), sizes, await world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
     });
 
     it('make a clone that is independent of its origin, and is never made twice', async () => {
       await take('a');
       const larger = { ...other, sizeBytes: 16 * MIB };
       await clone('a', larger);
-      await store.verify(larger);
+      await pool.verify(larger);
       await world.write(one, 'origin');
       expect([await world.read(other), await names(other)]).toEqual(['a', []]);
       await world.write(other, 'clone');
       await clone('a', larger);
       expect(await world.read(one)).toBe('origin');
-      await store.delete(one);
+      await pool.delete(one);
       await clone('a', larger);
       expect(await world.read(other)).toBe('clone');
     });
@@ -328,7 +330,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await expect(clone('a', { ...other, sizeBytes: 4 * MIB })).rejects.toMatchObject({
         code: 'invalid_argument',
       });
-      expect(await store.list()).toMatchObject([{ volumeId: one.volumeId }]);
+      expect(await pool.list()).toMatchObject([{ volumeId: one.volumeId }]);
     });
   });
 }

@@ -4,7 +4,7 @@ import { beforeAll } from 'vitest';
 import { createFreezer } from '../../src/dataplane/file-systems/freezer.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { createFakeFreezer } from '../fakes/freezer.js';
-import { storeMounter } from '../fakes/mounter.js';
+import { poolMounter } from '../fakes/mounter.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { startFiles } from './file-pools.js';
 import { describeFreezer, type FreezerUnderTest } from './freezer-contract.js';
@@ -28,11 +28,10 @@ describeTransfers('of files from ext4 to xfs', ctx, () => [
 ]);
 
 function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
-  const { store, world } = createFakeDataPlane();
+  const { pool, world } = createFakeDataPlane();
   world.sharesBlocks = sharesBlocks;
   return {
-    store,
-    pool: 'default',
+    pool,
     sharesBlocks,
     write: ({ volumeId }, text) => world.contents.set(volumeId, text),
     read: ({ volumeId }) => world.contents.get(volumeId) ?? '',
@@ -50,7 +49,7 @@ function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
     },
     restart() {
       world.captures.clear();
-      return store;
+      return pool;
     },
   };
 }
@@ -94,4 +93,4 @@ for (const fs of ['ext4', 'xfs']) describeFreezer(`on ${fs}`, ctx, () => startFr
 describeFreezer('in memory', ctx, startFakeFreezer);
 
 describeMounter('of the image', ctx, host.mounter, host.directoryOf('ext4'));
-describeMounter('with truncate', ctx, storeMounter, host.directoryOf('ext4'));
+describeMounter('with truncate', ctx, poolMounter, host.directoryOf('ext4'));

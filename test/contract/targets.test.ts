@@ -8,7 +8,7 @@ import { describeTargets } from './targets-contract.js';
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
 describeTargets(ctx, () => {
-  const { store, targets } = createFakeDataPlane();
+  const { pool, targets } = createFakeDataPlane();
   return {
     targets,
     specOf: (volumeId, epoch) => ({
@@ -24,6 +24,6 @@ describeTargets(ctx, () => {
       isThick: false,
       generation: 1,
     }),
-    createData: (spec) => store.create(ctx, spec, () => Promise.resolve(false)),
+    createData: (spec) => pool.create(ctx, spec, () => Promise.resolve(false)),
   };
 });

@@ -1,4 +1,4 @@
-/** What the `Transfers` of each store must do. See snapshots.test.ts for the adapters that pass it. */
+/** What the `Transfers` of each pool must do. See snapshots.test.ts for the adapters that pass it. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { Replica } from '../../src/dataplane/pools/pool.js';
@@ -20,38 +20,44 @@ export function describeTransfers(
     let moved: Replica;
     beforeEach(async () => {
       [from, to] = start();
-      source = { pool: from.pool, volumeId: 'v333333333', sizeBytes: 4 * MIB, generation: 1, isThick: false };
-      moved = { ...source, pool: to.pool, generation: 2 };
-      await from.store.create(ctx, source, () => Promise.resolve(false));
+      source = {
+        pool: from.pool.name,
+        volumeId: 'v333333333',
+        sizeBytes: 4 * MIB,
+        generation: 1,
+        isThick: false,
+      };
+      moved = { ...source, pool: to.pool.name, generation: 2 };
+      await from.pool.create(ctx, source, () => Promise.resolve(false));
       await from.write(source, 'first');
     });
     afterEach(async () => {
-      await from.store.delete(source);
-      await to.store.delete(moved);
+      await from.pool.delete(source);
+      await to.pool.delete(moved);
     });
 
-    async function pass(isLast: boolean, more: Partial<Pass> = {}, store = to.store) {
-      return store.transfers.receive(ctx, moved, {
-        offer: await from.store.transfers.offer(ctx, source),
-        connect: (caller, part) => from.store.transfers.send(caller, source, part),
+    async function pass(isLast: boolean, more: Partial<Pass> = {}, pool = to.pool) {
+      return pool.transfers.receive(ctx, moved, {
+        offer: await from.pool.transfers.offer(ctx, source),
+        connect: (caller, part) => from.pool.transfers.send(caller, source, part),
         isLast,
         progress: ignore,
         ...more,
       });
     }
-    const adopt = () => to.store.transfers.adopt(ctx, moved);
-    const incoming = async () => (await to.store.transfers.list()).filter(({ pool }) => pool === to.pool);
+    const adopt = () => to.pool.transfers.adopt(ctx, moved);
+    const incoming = () => to.pool.listIncoming();
     /** The snapshot has its content as its name, unless it gets another one. */
     async function take(content: string, name = content) {
       await from.write(source, content);
-      await from.store.snapshots.capture(ctx, source, name, ignore);
-      return from.store.snapshots.commit(ctx, source, labelOf(name, { operation: content, project: 'shop' }));
+      await from.pool.snapshots.capture(ctx, source, name, ignore);
+      return from.pool.snapshots.commit(ctx, source, labelOf(name, { operation: content, project: 'shop' }));
     }
     async function contentOf(name: string) {
       const clone = { ...moved, volumeId: 'v444444444' };
-      await to.store.snapshots.clone(ctx, clone, { origin: moved, name, progress: ignore });
+      await to.pool.snapshots.clone(ctx, clone, { origin: moved, name, progress: ignore });
       const text = await to.read(clone);
-      await to.store.delete(clone);
+      await to.pool.delete(clone);
       return text;
     }
 
@@ -68,14 +74,14 @@ export function describeTransfers(
 
       await from.write(source, 'last');
       expect(await pass(true)).toMatchObject({ sizeBytes: source.sizeBytes, generation: 2 });
-      expect(await to.store.sizeOf(moved)).toBeNull();
-      expect((await to.store.list()).filter(({ pool }) => pool === to.pool)).toEqual([]);
-      expect(await incoming()).toEqual([{ pool: to.pool, volumeId: moved.volumeId }]);
+      expect(await to.pool.sizeOf(moved)).toBeNull();
+      expect(await to.pool.list()).toEqual([]);
+      expect(await incoming()).toEqual([{ pool: to.pool.name, volumeId: moved.volumeId }]);
 
       await to.restart().transfers.adopt(ctx, moved);
       await adopt();
-      await to.store.transfers.discard(moved);
-      await to.store.verify(moved);
+      await to.pool.transfers.discard(moved);
+      await to.pool.verify(moved);
       expect([await from.read(source), await to.read(moved), await incoming()]).toEqual(['last', 'last', []]);
       await expect(pass(false)).rejects.toMatchObject({ code: 'conflict' });
     });
@@ -85,22 +91,22 @@ export function describeTransfers(
       await take('deleted');
       await take('replaced', 'again');
       await pass(false);
-      for (const name of ['deleted', 'again']) await from.store.snapshots.delete(ctx, source, name);
-      const generation = await from.store.grow(ctx, source, 6 * MIB);
+      for (const name of ['deleted', 'again']) await from.pool.snapshots.delete(ctx, source, name);
+      const generation = await from.pool.grow(ctx, source, 6 * MIB);
       await take('again');
       await from.write(source, 'live');
       expect(await pass(true)).toMatchObject({ sizeBytes: 6 * MIB, generation: generation + 1 });
-      expect(await to.store.snapshots.list(moved)).toEqual([]);
+      expect(await to.pool.snapshots.list(moved)).toEqual([]);
       await adopt();
 
       moved = { ...moved, sizeBytes: 6 * MIB, generation: generation + 1 };
-      await to.store.verify(moved);
-      const wanted = (await from.store.snapshots.list(source)).map((snapshot) => ({
+      await to.pool.verify(moved);
+      const wanted = (await from.pool.snapshots.list(source)).map((snapshot) => ({
         ...snapshot,
         allocatedBytes: expect.any(Number) as number,
         isCopy: !to.sharesBlocks,
       }));
-      expect(await to.store.snapshots.list(moved)).toEqual(wanted);
+      expect(await to.pool.snapshots.list(moved)).toEqual(wanted);
       expect([await contentOf('kept'), await contentOf('again'), await to.read(moved)]).toEqual([
         'kept',
         'again',
@@ -110,15 +116,15 @@ export function describeTransfers(
 
     it('adopt nothing after a pass that has failed', async () => {
       await pass(true);
-      const offer = await from.store.transfers.offer(ctx, source);
-      await from.store.grow(ctx, source, 6 * MIB);
+      const offer = await from.pool.transfers.offer(ctx, source);
+      await from.pool.grow(ctx, source, 6 * MIB);
       await expect(pass(true, { offer })).rejects.toMatchObject({ code: 'conflict' });
       await expect(adopt()).rejects.toMatchObject({ code: 'not_found' });
     });
 
     it('need no more space for what has arrived, stop in a full pool, and can be discarded there', async () => {
-      const offer = await from.store.transfers.offer(ctx, source);
-      const needed = async () => (await to.store.transfers.spaceFor(moved, offer)).copyBytes;
+      const offer = await from.pool.transfers.offer(ctx, source);
+      const needed = async () => (await to.pool.transfers.spaceFor(moved, offer)).copyBytes;
       expect(await needed()).toBe(offer.dataBytes);
       const { sentBytes } = await pass(false);
       expect(sentBytes).toBeGreaterThan(0);
@@ -127,17 +133,17 @@ export function describeTransfers(
       expect(await needed()).toBeGreaterThanOrEqual(Math.max(0, offer.dataBytes - sentBytes));
       await using _ = await to.fillPool();
       await expect(pass(true)).rejects.toMatchObject({ code: 'no_space' });
-      await to.store.transfers.discard(moved);
+      await to.pool.transfers.discard(moved);
       expect(await incoming()).toEqual([]);
     });
 
     it('never replace or delete data that has appeared in the pool meanwhile', async () => {
       await pass(true);
-      await to.store.create(ctx, moved, () => Promise.resolve(false));
+      await to.pool.create(ctx, moved, () => Promise.resolve(false));
       await to.write(moved, 'other');
       await expect(adopt()).rejects.toMatchObject({ code: 'conflict' });
       expect([await to.read(moved), (await incoming()).length]).toEqual(['other', 1]);
-      await to.store.delete(moved);
+      await to.pool.delete(moved);
       expect(await incoming()).toEqual([]);
     });
   });

@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
+import { createPools } from '../../src/dataplane/pools/pools.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { openRecordCache, type RecordCache } from '../../src/cluster/state/record-cache.js';
@@ -26,6 +27,7 @@ import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import { stub } from '../support/stub.js';
 import { createFakeDataPlane } from './data-plane.js';
 import { createMemoryState } from './memory-state.js';
+import { asSharedPool } from './pool.js';
 import { volumeDeps } from './volume-deps.js';
 import { ctx } from './volume-host.js';
 import { readyVolumeWith } from './volume.js';
@@ -153,7 +155,13 @@ export class BareHost {
       records: this.records,
       counts: await loadMountCounts(join(directory, 'mounts.json'), 'boot', ctx.log),
       paths: createHostPaths(directory, join(directory, 'mnt')),
-      isSharedPool: (pool) => pool === SHARED_POOL,
+      pools: createPools(this.plane.pools, [
+        {
+          has: (name) => name === SHARED_POOL,
+          names: () => Promise.resolve([]),
+          of: (name) => asSharedPool(this.plane.pools.of(name)),
+        },
+      ]),
       duplicate: this.duplicate,
       liveness: {
         unavailableMs: (node) => this.unavailableMs.get(node) ?? 0,

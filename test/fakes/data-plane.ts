@@ -10,17 +10,20 @@ import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/acce
 import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-directory.js';
 import type { FileProtection } from '../../src/dataplane/pools/file/file-protection.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import type { Pool } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/vsm/targets.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeFreezer, type FreezeWorld } from './freezer.js';
-import { createFakeStore, replacedError, type StoreWorld } from './pool.js';
+import { createFakePools, replacedError, type PoolWorld } from './pool.js';
 
 /** The product asks the kernel about devices by name, so these names must not exist on any machine. */
 export const fakeDevice = (index: number): string => `/dev/loop-of-a-test${String(index)}`;
 
 export interface FakeDataPlane {
-  readonly store: Store;
+  readonly pools: PoolKind;
+  /** The pool `default`. */
+  readonly pool: Pool;
   readonly protection: FileProtection;
   readonly targets: Targets;
   readonly access: Access;
@@ -37,7 +40,7 @@ export interface FakeDataPlane {
   revive(): void;
 }
 
-export interface World extends StoreWorld, FreezeWorld {
+export interface World extends PoolWorld, FreezeWorld {
   readonly targets: Map<string, TargetSpec>;
   /** IDs of the volumes whose targets are asleep. */
   readonly asleep: Set<string>;
@@ -162,7 +165,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     status: present ? { role: 'fake', state: 'ready', error: '', specHash: 'g', image: 'i' } : null,
   });
 
-  const store = createFakeStore(world, effect);
+  const pools = createFakePools(world, effect);
   const protection: FileProtection = {
     identify: () => Promise.resolve('1:1'),
     rejectOtherDevice: () => Promise.resolve(),
@@ -382,7 +385,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   };
 
   return {
-    store,
+    pools,
+    pool: pools.of('default'),
     protection,
     targets,
     access,

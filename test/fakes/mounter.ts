@@ -1,10 +1,10 @@
-/** Stands in for the program openebs-mounter in tests of the file store. It passes contract/mounter-contract.ts. */
+/** Stands in for the program openebs-mounter in tests of a file pool. It passes contract/mounter-contract.ts. */
 import { access } from 'node:fs/promises';
 import { mustRun } from '../../src/dataplane/command.js';
-import type { FileStoreOptions } from '../../src/dataplane/pools/file/file-pool.js';
+import type { FilePoolOptions } from '../../src/dataplane/pools/file/file-pool.js';
 
 /** Knows no loop devices. */
-export const storeMounter: FileStoreOptions['mounter'] = {
+export const poolMounter: FilePoolOptions['mounter'] = {
   fileOf: () => Promise.resolve({ identity: '' }),
   countBlocks: () => Promise.resolve({ written: 0, unwritten: 0, shared: 0 }),
   unshareSingleBlocks: () => Promise.resolve(),

@@ -67,7 +67,7 @@ export class MoveCluster extends UndoCluster {
       tunnel: ({ signal }, to, { name }, input) =>
         this.#tunnels.get(to)!.runTunnel({ name, from: parts.node, input, signal }),
     };
-    serveReplicas(life, link, parts.store);
+    serveReplicas(life, link, parts.pools);
     const moves = startMoves(life, { ...parts, link, summaries: built.summaries });
     this.#moves.set(parts.node, moves);
     return [...super.kindsOf(life, parts, built), moves.kind];

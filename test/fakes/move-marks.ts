@@ -1,8 +1,8 @@
-/** The marks of moves in the store in memory. They pass the same contract as the real ones (contract/move-marks-contract.ts). */
+/** The marks of moves in the pools in memory. They pass the same contract as the real ones (contract/move-marks-contract.ts). */
 import type { Cutover, MovedReplica, MoveMarks } from '../../src/dataplane/pools/move-marks.js';
 import type { Effect, SnapshotWorld } from './snapshots.js';
 
-/** What the marks keep, and what they need of the store. */
+/** What the marks keep, and what they need of the pools. */
 export interface MoveMarkWorld extends SnapshotWorld {
   /** By volume ID. The content stays in `contents`. */
   readonly moved: Map<string, FakeMoved>;
@@ -29,7 +29,6 @@ export function createFakeMoveMarks(world: MoveMarkWorld, effect: Effect): MoveM
       });
     },
     find: ({ volumeId }) => Promise.resolve(world.moved.get(volumeId)?.mark ?? null),
-    list: () => Promise.resolve(Array.from(world.moved.values(), ({ mark }) => mark)),
     async unmark({ volumeId, generation }) {
       const moved = world.moved.get(volumeId);
       if (moved === undefined) return;

@@ -1,21 +1,23 @@
-/** A store in memory, with one pool. It passes the same contract as the real one (contract/pool-contract.ts). */
+/** Pools in memory, on one disk. They pass the same contract as the real ones (contract/pool-contract.ts). */
+import { rejectThick } from '../../src/dataplane/pools/ceph/rbd-pools.js';
 import type { Claims } from '../../src/dataplane/pools/claims.js';
 import { movedAway } from '../../src/dataplane/pools/move-marks.js';
-import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/pools/pool.js';
+import { type Pool, type TrashedReplica, LostDataError } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeMoveMarks, type MoveMarkWorld } from './move-marks.js';
-import { createFakeSnapshots, type Effect } from './snapshots.js';
+import { costOfSnapshot, createFakeSnapshots, type Effect } from './snapshots.js';
 import { createFakeTransfers, type TransferWorld } from './transfers.js';
 
-/** What the store keeps. Tests change it to cause faults. */
-export interface StoreWorld extends TransferWorld, MoveMarkWorld {
+/** What the pools keep. Tests change it to cause faults. */
+export interface PoolWorld extends TransferWorld, MoveMarkWorld {
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose backing file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
   /** True: the pool shows no data, for example because its disk is not mounted. */
   emptyPool: boolean;
-  /** True: the store knows that the pool has a disk of its own, so an empty pool lacks it. */
+  /** True: the pool is known to have a disk of its own, so an empty pool lacks it. */
   hasOwnDisk: boolean;
   fullPool: boolean;
   /** What other programs occupy on the pool's disk. Of the volumes, only those in the trash take space: their whole size. */
@@ -33,7 +35,6 @@ export const DISK_BYTES = 2 ** 40;
 
 /** Data in memory takes no space, so it claims none. */
 export const noClaims: Claims = {
-  recount: () => Promise.resolve(),
   count: () => Promise.resolve({ writtenBytes: 0, shareableBytes: 0, sharedBytes: 0 }),
   add: () => Promise.resolve({ setCopied: () => undefined, release: () => undefined }),
 };
@@ -41,28 +42,92 @@ export const noClaims: Claims = {
 export const replacedError = (): AppError =>
   new AppError('conflict', 'the backing file was replaced while containers used it');
 
-export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'default'): Store {
-  const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
-  const store: Store = {
-    claims: noClaims,
-    snapshots: createFakeSnapshots(world, effect, () => store),
-    transfers: createFakeTransfers(world, effect, () => store),
+/**
+ * Returns the same object for each name, so that tests can spy on it.
+ * @param home the pool that has all data that no move has brought
+ */
+export function createFakePools(world: PoolWorld, effect: Effect, home = 'default'): PoolKind {
+  const pools = new Map<string, Pool>();
+  const kind: PoolKind = {
+    names() {
+      const others = [...world.incoming.values(), ...Array.from(world.moved.values(), ({ mark }) => mark)];
+      return Promise.resolve([
+        ...new Set([home, ...world.adoptedInto.values(), ...others.map(({ pool }) => pool)]),
+      ]);
+    },
+    of(name) {
+      const pool = pools.get(name) ?? createFakePool(name, world, effect, parts);
+      pools.set(name, pool);
+      return pool;
+    },
+  };
+  const parts: Parts = {
+    home,
+    snapshots: createFakeSnapshots(world, effect, kind),
+    transfers: createFakeTransfers(world, effect, kind),
     moveMarks: createFakeMoveMarks(world, effect),
-    async create(_ctx, { pool, volumeId, sizeBytes }) {
-      await store.requireSpace(pool);
+    trash: createFakeTrash(world, effect, home),
+  };
+  return kind;
+}
+
+/** Returns a pool with the same data that has the properties and limits of one in Ceph. */
+export function asSharedPool(pool: Pool): Pool {
+  const snapshots = { ...pool.snapshots, rollsBackInPlace: true };
+  delete snapshots.wipe;
+  const rejectUnsupported: Pool['rejectUnsupported'] = ({ isThick }) => {
+    rejectThick({ pool: pool.name, isThick });
+  };
+  return {
+    ...pool,
+    hasHost: false,
+    isRemote: true,
+    snapshots,
+    rejectUnsupported,
+    async create(ctx, replica, format) {
+      rejectUnsupported(replica);
+      return pool.create(ctx, replica, format);
+    },
+  };
+}
+
+interface Parts extends Pick<Pool, 'snapshots' | 'transfers' | 'moveMarks'> {
+  readonly home: string;
+  readonly trash: TrashMethods;
+}
+
+function createFakePool(name: string, world: PoolWorld, effect: Effect, parts: Parts): Pool {
+  const { home, moveMarks, snapshots, transfers, trash } = parts;
+  const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
+  const own = <T extends { readonly pool: string }>(all: readonly T[]) =>
+    Promise.resolve(all.filter((one) => one.pool === name));
+  const pool: Pool = {
+    name,
+    hasHost: true,
+    isRemote: false,
+    claims: noClaims,
+    snapshots,
+    transfers,
+    moveMarks,
+    rejectUnsupported: () => undefined,
+    sharesBlocks: () => Promise.resolve(world.sharesBlocks),
+    estimateSnapshot: (dataBytes) => Promise.resolve(costOfSnapshot(world, dataBytes)),
+    recountClaims: () => Promise.resolve(),
+    async create(_ctx, { volumeId, sizeBytes }) {
+      await pool.requireSpace();
       await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
       return false;
     },
     async grow(_ctx, replica, sizeBytes) {
-      const { pool, volumeId, isThick } = replica;
-      await store.verify(replica);
+      const { volumeId, isThick } = replica;
+      await pool.verify(replica);
       if ((world.backing.get(volumeId) ?? 0) >= sizeBytes) {
         if (sizeBytes > replica.sizeBytes && generationOf(volumeId) === replica.generation)
           world.generations.set(volumeId, replica.generation + 1);
         return generationOf(volumeId);
       }
-      await store.requireSpace(pool);
-      if (isThick && sizeBytes > DISK_BYTES) throw new AppError('no_space', `pool ${pool} is too small`);
+      await pool.requireSpace();
+      if (isThick && sizeBytes > DISK_BYTES) throw new AppError('no_space', `pool ${name} is too small`);
       await effect(`growReplica ${volumeId}`, () => {
         world.backing.set(volumeId, sizeBytes);
         world.generations.set(volumeId, generationOf(volumeId) + 1);
@@ -70,8 +135,8 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
       return generationOf(volumeId);
     },
     sizeOf: ({ volumeId }) => Promise.resolve(world.backing.get(volumeId) ?? null),
-    async verify({ pool, volumeId, sizeBytes, generation }) {
-      await store.requirePool(pool);
+    async verify({ volumeId, sizeBytes, generation }) {
+      await pool.requireData();
       if (world.replaced.has(volumeId)) throw replacedError();
       const found = world.backing.get(volumeId);
       if (world.moved.has(volumeId)) throw movedAway('mv');
@@ -84,12 +149,12 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
         throw new AppError('conflict', `the volume's data disk.img has ${String(found)} bytes`);
     },
     async maintain(_ctx, replica) {
-      await store.verify(replica);
-      await store.requireSpace(replica.pool);
+      await pool.verify(replica);
+      await pool.requireSpace();
     },
     usage: ({ volumeId }) =>
       Promise.resolve(world.backing.has(volumeId) ? { allocatedBytes: 0, idleBytes: 0 } : null),
-    allocatedBytes: async (replica) => (await store.usage(replica))?.allocatedBytes ?? null,
+    allocatedBytes: async (replica) => (await pool.usage(replica))?.allocatedBytes ?? null,
     readHead: () => Promise.resolve(Buffer.alloc(4096)),
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {
@@ -100,40 +165,44 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
         world.formatted.delete(volumeId);
         world.snapshots.delete(volumeId);
       }),
-    ...createFakeTrash(world, effect, poolName),
+    ...trash,
+    listTrash: async () => own(await trash.listTrash()),
     list: () =>
-      Promise.resolve(
+      own(
         Array.from(world.backing.keys(), (volumeId) => ({
-          pool: world.adoptedInto.get(volumeId) ?? poolName,
+          pool: world.adoptedInto.get(volumeId) ?? home,
           volumeId,
           location: `/${volumeId}`,
         })),
       ),
-    diskOf() {
+    listMoved: () => own(Array.from(world.moved.values(), ({ mark }) => mark)),
+    listIncoming: () =>
+      own(Array.from(world.incoming, ([volumeId, incoming]) => ({ pool: incoming.pool, volumeId }))),
+    disk() {
       const trashBytes = [...world.trash.values()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
       const freeBytes = world.fullPool ? 0 : Math.max(0, DISK_BYTES - world.otherBytes - trashBytes);
       return Promise.resolve({ id: 'disk', sizeBytes: DISK_BYTES, freeBytes, rootFreeBytes: freeBytes });
     },
-    requirePool: (pool) =>
+    requireData: () =>
       world.emptyPool
-        ? Promise.reject(new LostDataError(`pool ${pool} is empty, although volumes are recorded in it`))
+        ? Promise.reject(new LostDataError(`pool ${name} is empty, although volumes are recorded in it`))
         : Promise.resolve(),
-    requireDisk: (pool) =>
+    requireDisk: () =>
       world.emptyPool && world.hasOwnDisk
-        ? Promise.reject(new AppError('unavailable', `the disk of pool ${pool} is not mounted`))
+        ? Promise.reject(new AppError('unavailable', `the disk of pool ${name} is not mounted`))
         : Promise.resolve(),
-    requireSpace: (pool) =>
-      world.fullPool ? Promise.reject(new AppError('no_space', `pool ${pool} is full`)) : Promise.resolve(),
+    requireSpace: () =>
+      world.fullPool ? Promise.reject(new AppError('no_space', `pool ${name} is full`)) : Promise.resolve(),
   };
-  return store;
+  return pool;
 }
 
-type TrashMethods = Pick<Store, 'trash' | 'restore' | 'purge' | 'awaitRelease' | 'findInTrash' | 'listTrash'>;
+type TrashMethods = Pick<Pool, 'trash' | 'restore' | 'purge' | 'awaitRelease' | 'findInTrash' | 'listTrash'>;
 
-function createFakeTrash(world: StoreWorld, effect: Effect, poolName: string): TrashMethods {
+function createFakeTrash(world: PoolWorld, effect: Effect, home: string): TrashMethods {
   const visible = (): TrashedReplica[] =>
     Array.from(world.emptyPool ? [] : world.trash, ([volumeId, { sizeBytes, deletedAtMs, label }]) => ({
-      pool: poolName,
+      pool: home,
       volumeId,
       location: `/deleted-${volumeId}`,
       deletedAtMs,

@@ -3,12 +3,14 @@
  * only the core keeps them apart.
  */
 import type { Access } from '../../src/dataplane/access/access.js';
-import { addSharedPools, type PoolAdapters } from '../../src/dataplane/pools/pools.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import { addSharedAccess } from '../../src/dataplane/access/shared-access.js';
+import type { Pool } from '../../src/dataplane/pools/pool.js';
+import { createPools, type SharedPoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { createFakeDataPlane, type FakeDataPlane, fakeDevice, type World } from './data-plane.js';
 import type { Effect } from './snapshots.js';
-import { createFakeStore } from './pool.js';
+import { asSharedPool, createFakePools } from './pool.js';
 
 export const SHARED_POOL = 'shared';
 
@@ -23,15 +25,15 @@ export class FakeSharedPool {
   readonly world = createFakeDataPlane().world;
   /** What the hosts have done to the pool, in order, for example `one: createReplica`. */
   readonly effects: string[] = [];
-  /** The store that each host has for it. */
-  readonly stores: Store[] = [];
+  /** The object through which each host reaches it. */
+  readonly ofHosts: Pool[] = [];
   writers: Writer[] = [];
   /** False: the pool refuses to fence. */
   canFence = true;
   #devices = 1000;
 
   /** Returns the adapters of a host with this pool beside its own. */
-  connect({ store, access, world }: FakeDataPlane, host = 'host'): PoolAdapters {
+  connect({ pools, access, world }: FakeDataPlane, host = 'host'): Pick<VolumeDeps, 'pools' | 'access'> {
     const effect: Effect = async (name, change) => {
       await Promise.resolve();
       change();
@@ -40,16 +42,17 @@ export class FakeSharedPool {
     // A file system is part of the data, so each host finds what another one has made.
     const { formatted, fileSystemBytes } = this.world;
     Object.assign(world, { formatted, fileSystemBytes });
-    const shared = createFakeStore(this.world, effect, SHARED_POOL);
-    this.stores.push(shared);
-    return addSharedPools(
-      { store, access, isSharedPool: () => false },
-      {
-        has: (pool) => pool === SHARED_POOL,
-        store: shared,
-        access: this.#createAccess(host, world, effect),
-      },
-    );
+    const pool = asSharedPool(createFakePools(this.world, effect, SHARED_POOL).of(SHARED_POOL));
+    this.ofHosts.push(pool);
+    const kind: SharedPoolKind = {
+      has: (name) => name === SHARED_POOL,
+      names: () => Promise.resolve([SHARED_POOL]),
+      of: () => pool,
+    };
+    return {
+      pools: createPools(pools, [kind]),
+      access: addSharedAccess(access, kind, this.#createAccess(host, world, effect)),
+    };
   }
 
   #createAccess(host: string, { devices }: World, effect: Effect): Required<Access> {

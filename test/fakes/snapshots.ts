@@ -1,18 +1,19 @@
-/** The snapshots of the store in memory. They pass the same contract as the real ones (contract/snapshots-contract.ts). */
+/** The snapshots of the pools in memory. They pass the same contract as the real ones (contract/snapshots-contract.ts). */
 import type { FileSystem } from '../../src/config/values.js';
 import {
   missingCapture,
   missingSnapshot,
   type Progress,
   type Snapshot,
+  type SnapshotCost,
   type SnapshotLabel,
   type Snapshots,
   takenName,
 } from '../../src/dataplane/pools/snapshots.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
 
-/** What the snapshots keep, and what they need of the store. Tests change it to cause faults. */
+/** What the snapshots keep, and what they need of the pools. Tests change it to cause faults. */
 export interface SnapshotWorld {
   /** volume id -> bytes */
   readonly backing: Map<string, number>;
@@ -52,9 +53,12 @@ export type Effect = (name: string, change: () => void) => Promise<void>;
 
 export const COPY_BYTES_PER_MS = 2 ** 18;
 
-type Checks = Pick<Store, 'verify' | 'requireSpace' | 'requireDisk'>;
+export function costOfSnapshot({ sharesBlocks }: SnapshotWorld, dataBytes: number): SnapshotCost {
+  const copyBytes = sharesBlocks ? 0 : dataBytes;
+  return { isInstant: sharesBlocks, copyBytes, holdMs: Math.ceil(copyBytes / COPY_BYTES_PER_MS) };
+}
 
-export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store: () => Checks): Snapshots {
+export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, pools: PoolKind): Snapshots {
   const all = (volumeId: string) => world.snapshots.get(volumeId) ?? [];
   const find = (volumeId: string, name: string) => all(volumeId).find((one) => one.snapshot.name === name);
   const findOwn = (volumeId: string, { name, operation }: SnapshotLabel) => {
@@ -70,24 +74,20 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
     world.snapshots.set(volumeId, [...all(volumeId), { snapshot, data }]);
   };
   const copy = async (pool: string, { sizeBytes }: FakeData, progress: Progress) => {
-    await store().requireSpace(pool);
+    await pools.of(pool).requireSpace();
     progress(sizeBytes, sizeBytes);
-  };
-  const costOf = (dataBytes: number) => {
-    const copyBytes = world.sharesBlocks ? 0 : dataBytes;
-    return { isInstant: world.sharesBlocks, copyBytes, holdMs: Math.ceil(copyBytes / COPY_BYTES_PER_MS) };
   };
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   return {
-    sharesBlocks: () => Promise.resolve(world.sharesBlocks),
+    rollsBackInPlace: false,
     async estimate(_ctx, replica) {
-      await store().verify(replica);
-      return costOf(readData(world, replica.volumeId).sizeBytes);
+      await pools.of(replica.pool).verify(replica);
+      return costOfSnapshot(world, readData(world, replica.volumeId).sizeBytes);
     },
-    estimateIn: (_pool, dataBytes) => Promise.resolve(costOf(dataBytes)),
+
     async capture(_ctx, replica, name, progress) {
       const { pool, volumeId } = replica;
-      await store().verify(replica);
+      await pools.of(replica.pool).verify(replica);
       const data = readData(world, volumeId);
       await copy(pool, data, progress);
       await effect(`capture ${volumeId}`, () => world.captures.set(`${volumeId}@${name}`, data));
@@ -117,11 +117,11 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
     discard: ({ volumeId }, name) =>
       effect(`discard ${volumeId}`, () => world.captures.delete(`${volumeId}@${name}`)),
     async list({ pool, volumeId }) {
-      await store().requireDisk(pool);
+      await pools.of(pool).requireDisk();
       return all(volumeId).map(({ snapshot }) => snapshot);
     },
     async delete(_ctx, { pool, volumeId }, name) {
-      await store().requireDisk(pool);
+      await pools.of(pool).requireDisk();
       const others = () => all(volumeId).filter(({ snapshot }) => snapshot.name !== name);
       await effect(`deleteSnapshot ${volumeId}`, () => world.snapshots.set(volumeId, others()));
     },
@@ -142,7 +142,7 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       effect(`discardRollBack ${volumeId}`, () => world.captures.delete(volumeId)),
     async rollBack(_ctx, replica, { name, kept, progress }) {
       const { pool, volumeId } = replica;
-      await store().verify(replica);
+      await pools.of(replica.pool).verify(replica);
       if (findOwn(volumeId, kept) !== undefined) return generationOf(volumeId);
       const wanted = find(volumeId, name)?.data;
       if (wanted === undefined) throw missingSnapshot(name);

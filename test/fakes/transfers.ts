@@ -1,9 +1,9 @@
-/** The transfers of the store in memory. They pass the same contract as the real ones (contract/transfers-contract.ts). */
+/** The transfers of the pools in memory. They pass the same contract as the real ones (contract/transfers-contract.ts). */
 import { Duplex, PassThrough, Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import type { Ctx } from '../../src/context.js';
 import { missingSnapshot } from '../../src/dataplane/pools/snapshots.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import {
   incompleteTransfer,
   occupiedPool,
@@ -22,11 +22,11 @@ import {
   writeData,
 } from './snapshots.js';
 
-/** What the transfers keep, and what they need of the store. */
+/** What the transfers keep, and what they need of the pools. */
 export interface TransferWorld extends SnapshotWorld {
   /** By volume ID. */
   readonly incoming: Map<string, FakeIncoming>;
-  /** Volume ID -> the pool that has adopted it. All other data is in the pool of the store. */
+  /** Volume ID -> the pool that has adopted it. All other data is in the home pool. */
   readonly adoptedInto: Map<string, string>;
   readonly trash: ReadonlyMap<string, unknown>;
 }
@@ -40,14 +40,12 @@ export interface FakeIncoming {
   readonly generation: number | null;
 }
 
-type Checks = Pick<Store, 'list' | 'verify' | 'requireSpace'>;
-
 /** Its effects are `send`, `receive`, `receiveLast`, `adopt` and `discardIncoming`, each with the ID of the volume. */
-export function createFakeTransfers(world: TransferWorld, effect: Effect, store: () => Checks): Transfers {
+export function createFakeTransfers(world: TransferWorld, effect: Effect, pools: PoolKind): Transfers {
   const snapshotsOf = (volumeId: string) => world.snapshots.get(volumeId) ?? [];
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   const has = async (pool: string, volumeId: string) =>
-    (await store().list()).some((one) => one.pool === pool && one.volumeId === volumeId);
+    (await pools.of(pool).list()).some((one) => one.volumeId === volumeId);
   function find(volumeId: string, { snapshot, sizeBytes, finalGeneration }: Part): FakeData {
     if (snapshot !== undefined) {
       const found = snapshotsOf(volumeId).find((one) => one.snapshot.name === snapshot);
@@ -62,14 +60,14 @@ export function createFakeTransfers(world: TransferWorld, effect: Effect, store:
   }
   return {
     async offer(_ctx, replica) {
-      await store().verify(replica);
+      await pools.of(replica.pool).verify(replica);
       const { volumeId } = replica;
       const { sizeBytes } = readData(world, volumeId);
       const snapshots = snapshotsOf(volumeId).map(({ snapshot }) => snapshot);
       return { sizeBytes, generation: generationOf(volumeId), dataBytes: sizeBytes, snapshots };
     },
     async send(_ctx, replica, part) {
-      await store().verify(replica);
+      await pools.of(replica.pool).verify(replica);
       const text = JSON.stringify(find(replica.volumeId, part));
       await effect(`send ${replica.volumeId}`, () => undefined);
       return Duplex.from({ readable: Readable.from([text]), writable: new PassThrough().resume() });
@@ -82,7 +80,7 @@ export function createFakeTransfers(world: TransferWorld, effect: Effect, store:
       if ((await has(pool, volumeId)) || world.trash.has(volumeId)) throw occupiedPool(pool);
       const before = world.incoming.get(volumeId);
       if (before !== undefined) world.incoming.set(volumeId, { ...before, generation: null });
-      await store().requireSpace(pool);
+      await pools.of(pool).requireSpace();
       const snapshots: FakeSnapshot[] = [];
       for (const snapshot of offer.snapshots) {
         const data = await fetch(ctx, pass, { snapshot: snapshot.name, sizeBytes: snapshot.sizeBytes });
@@ -114,7 +112,6 @@ export function createFakeTransfers(world: TransferWorld, effect: Effect, store:
       });
     },
     discard: ({ volumeId }) => effect(`discardIncoming ${volumeId}`, () => world.incoming.delete(volumeId)),
-    list: () => Promise.resolve(Array.from(world.incoming, ([volumeId, { pool }]) => ({ pool, volumeId }))),
   };
 }
 

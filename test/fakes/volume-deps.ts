@@ -2,6 +2,7 @@
  * The dependencies of the volume service, except its data plane, records and mount counts. The engine always answers, and there
  * are no other hosts.
  */
+import { createPools } from '../../src/dataplane/pools/pools.js';
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
 import { builtInScheduler } from '../../src/cluster/scheduler/built-in.js';
@@ -37,14 +38,13 @@ type Given = 'records' | 'counts' | 'paths' | 'background';
 export function volumeDeps(
   plane: Pick<
     FakeDataPlane,
-    'store' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
+    'pools' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
   >,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
   const deps: Omit<VolumeDeps, 'trash' | 'snapshotSpace' | 'pauses' | 'stopping'> = {
     node: 'node-a',
-    store: plane.store,
-    isSharedPool: () => false,
+    pools: createPools(plane.pools),
     protection: plane.protection,
     hiddenFiles: {
       find: () => Promise.resolve(null),
@@ -89,7 +89,7 @@ export function volumeDeps(
   const stopping = new StoppingContainers(deps.engine);
   const pauses = new WritePauses({ ...deps, freezer: plane.freezer, stopping });
   return {
-    snapshotSpace: new SnapshotSpace({ store: deps.store, trash, balloons }),
+    snapshotSpace: new SnapshotSpace({ pools: deps.pools, trash, balloons }),
     ...deps,
     trash,
     pauses,

@@ -8,6 +8,7 @@ import { mkdtempSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Pool } from '../../src/dataplane/pools/pool.js';
 import type { AccessMode } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
@@ -125,7 +126,8 @@ export interface SharedCluster {
 }
 
 /** Methods that return their result directly and change no data. Even a dead process may call them. */
-const synchronous: { readonly [Name in keyof (Targets & State)]?: true } = {
+const synchronous: { readonly [Name in keyof (Targets & State & Pool)]?: true } = {
+  rejectUnsupported: true,
   matches: true,
   canRecreate: true,
   isReleased: true,
@@ -284,7 +286,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       if (!host.stateAway) await cache.synced;
       const volumeRecords = new VolumeRecords(state, cache);
       const adapters = {
-        store: guarded(plane.store),
+        pools: { names: () => plane.pools.names(), of: (name: string) => guarded(plane.pools.of(name)) },
         protection: guarded(plane.protection),
         targets: guarded(plane.targets),
         access: guarded(plane.access),

@@ -8,19 +8,20 @@ import type { FileSystem } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { makeBeforeFirstMount } from '../../src/dataplane/file-systems/mkfs.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import { backingFile } from '../../src/dataplane/pools/file/layout.js';
-import type { Store, Replica } from '../../src/dataplane/pools/pool.js';
+import type { Replica } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { createLog } from '../../src/log.js';
 import { defaultOptions } from '../fakes/volume.js';
-import { storeMounter } from '../fakes/mounter.js';
+import { poolMounter } from '../fakes/mounter.js';
 
 const MIB = 2 ** 20;
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const backing = { pool: 'p', volumeId: 'v123456789', sizeBytes: 64 * MIB, generation: 1, isThick: false };
 let directory: string;
 let paths: HostPaths;
-let store: Store;
+let pools: PoolKind;
 let pool: string;
 let file: string;
 
@@ -30,7 +31,7 @@ const run = (program: string, ...args: string[]) =>
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'pool-'));
   paths = createHostPaths(directory, '/mnt');
-  store = createFileStore({ paths, mounter: storeMounter });
+  pools = createFilePools({ paths, mounter: poolMounter });
   pool = paths.view(paths.pool('p'));
   file = paths.view(backingFile(paths, { pool: 'p', volumeId: backing.volumeId }));
   mkdirSync(pool, { recursive: true });
@@ -49,7 +50,8 @@ function mountPool(type: string): void {
   run('mount', '-o', 'loop', disk, pool);
 }
 
-const create = (replica: Replica) => store.create(ctx, replica, () => Promise.resolve(false));
+const create = (replica: Replica) =>
+  pools.of(replica.pool).create(ctx, replica, () => Promise.resolve(false));
 
 const format = (sizeBytes: number, fs: FileSystem = 'ext4') =>
   makeBeforeFirstMount(ctx, file, {
@@ -115,11 +117,11 @@ it.each(['ext4', 'xfs', 'btrfs'])('a thick volume has all of its blocks in a poo
   mountPool(type);
   await create(backing);
   run('dd', 'if=/etc/passwd', `of=${file}`, 'conv=notrunc,fsync');
-  await store.maintain(ctx, { ...backing, isThick: true });
+  await pools.of(backing.pool).maintain(ctx, { ...backing, isThick: true });
   expect(statSync(file).blocks * 512).toBeGreaterThanOrEqual(backing.sizeBytes);
   // As fstrim does.
   run('fallocate', '--punch-hole', '-o', String(MIB), '-l', String(32 * MIB), file);
-  await store.maintain(ctx, { ...backing, isThick: true });
+  await pools.of(backing.pool).maintain(ctx, { ...backing, isThick: true });
   expect(statSync(file).blocks * 512).toBeGreaterThanOrEqual(backing.sizeBytes);
   expect(run('cmp', '-n', String(statSync('/etc/passwd').size), '/etc/passwd', file)).toBe('');
 });

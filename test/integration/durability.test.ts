@@ -1,5 +1,5 @@
 /**
- * The order of syncs and renames in the file store. Each change must be on the disk before the next step relies on it, and before the
+ * The order of syncs and renames in a file pool. Each change must be on the disk before the next step relies on it, and before the
  * call returns, because the records change next. Where the records rely on it, that also holds for a call that repeats an
  * interrupted one.
  */
@@ -9,7 +9,8 @@ import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as keeperJobs from '../../src/dataplane/pools/file/keeper-jobs.js';
 import * as transferJobs from '../../src/dataplane/pools/file/transfer-jobs.js';
-import type { Replica, Store } from '../../src/dataplane/pools/pool.js';
+import type { Replica } from '../../src/dataplane/pools/pool.js';
+import type { Pools } from '../../src/dataplane/pools/pools.js';
 import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { removeDurably, writeFileAtomic } from '../../src/lib/files.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';
@@ -24,13 +25,13 @@ const FIRST_GENERATION = /v111111111\/generation$/;
 
 const host = new PoolHost();
 const { ctx } = host;
-let store: Store;
+let pools: Pools;
 
 beforeAll(() => {
   for (const type of ['ext4', 'xfs'] as const) host.addPool(type, type);
 });
 beforeEach(() => {
-  store = host.startStore();
+  pools = host.startPools();
 });
 afterEach(() => {
   hookFailPoints(null);
@@ -63,14 +64,15 @@ async function watchPool(pool: string): Promise<DiskModel> {
   return disk;
 }
 
-const create = (replica: Replica) => store.create(ctx, replica, () => Promise.resolve(false));
+const create = (replica: Replica) =>
+  pools.of(replica.pool).create(ctx, replica, () => Promise.resolve(false));
 const otherVolume = (replica: Replica) => ({ ...replica, volumeId: 'v222222222' });
 const inOtherPool = (replica: Replica) => ({ ...replica, pool: replica.pool === 'xfs' ? 'ext4' : 'xfs' });
 const successor = { node: 'two', pool: 'default', generation: 2 };
 
 async function take(replica: Replica, name: string): Promise<void> {
-  await store.snapshots.capture(ctx, replica, name, ignore);
-  await store.snapshots.commit(ctx, replica, labelOf(name));
+  await pools.of(replica.pool).snapshots.capture(ctx, replica, name, ignore);
+  await pools.of(replica.pool).snapshots.commit(ctx, replica, labelOf(name));
 }
 
 async function createWithSnapshot(replica: Replica): Promise<void> {
@@ -80,11 +82,11 @@ async function createWithSnapshot(replica: Replica): Promise<void> {
 
 async function receive(replica: Replica, isLast: boolean): Promise<void> {
   const source = inOtherPool(replica);
-  await store.transfers.receive(ctx, replica, {
-    offer: await store.transfers.offer(ctx, source),
+  await pools.of(replica.pool).transfers.receive(ctx, replica, {
+    offer: await pools.of(source.pool).transfers.offer(ctx, source),
     isLast,
     progress: ignore,
-    connect: (caller, part) => store.transfers.send(caller, source, part),
+    connect: (caller, part) => pools.of(source.pool).transfers.send(caller, source, part),
   });
 }
 
@@ -102,7 +104,9 @@ interface Change {
 }
 
 const rollBack = (replica: Replica) =>
-  store.snapshots.rollBack(ctx, replica, { name: 'first', kept: labelOf('kept'), progress: ignore });
+  pools
+    .of(replica.pool)
+    .snapshots.rollBack(ctx, replica, { name: 'first', kept: labelOf('kept'), progress: ignore });
 
 const CHANGES: readonly Change[] = [
   {
@@ -121,7 +125,7 @@ const CHANGES: readonly Change[] = [
   {
     title: 'the deletion of a snapshot',
     before: createWithSnapshot,
-    change: (replica) => store.snapshots.delete(ctx, replica, 'first'),
+    change: (replica) => pools.of(replica.pool).snapshots.delete(ctx, replica, 'first'),
   },
   {
     title: 'a rollback',
@@ -141,7 +145,7 @@ const CHANGES: readonly Change[] = [
     title: 'a rollback by an exchange, of a volume that has grown',
     before: createWithSnapshot,
     change: (replica) =>
-      store.snapshots.rollBack(
+      pools.of(replica.pool).snapshots.rollBack(
         ctx,
         { ...replica, sizeBytes: 8 * MIB },
         {
@@ -152,12 +156,18 @@ const CHANGES: readonly Change[] = [
       ),
     interruptions: ['after rollback switch'],
   },
-  { title: 'a wipe', before: create, change: (replica) => store.snapshots.wipe(ctx, replica) },
+  {
+    title: 'a wipe',
+    before: create,
+    change: (replica) => pools.of(replica.pool).snapshots.wipe!(ctx, replica),
+  },
   {
     title: 'a clone',
     before: (replica) => createWithSnapshot(otherVolume(replica)),
     change: (replica) =>
-      store.snapshots.clone(ctx, replica, { origin: otherVolume(replica), name: 'first', progress: ignore }),
+      pools
+        .of(replica.pool)
+        .snapshots.clone(ctx, replica, { origin: otherVolume(replica), name: 'first', progress: ignore }),
     interruptions: ['after clone rename'],
     harmless: FIRST_GENERATION,
   },
@@ -165,7 +175,7 @@ const CHANGES: readonly Change[] = [
     title: 'a clone that gets a new UUID',
     before: (replica) => createWithSnapshot(otherVolume(replica)),
     change: (replica) =>
-      store.snapshots.clone(ctx, replica, {
+      pools.of(replica.pool).snapshots.clone(ctx, replica, {
         origin: otherVolume(replica),
         name: 'first',
         progress: ignore,
@@ -183,41 +193,43 @@ const CHANGES: readonly Change[] = [
   {
     title: 'a deletion',
     before: createWithSnapshot,
-    change: (replica) => store.delete(replica),
+    change: (replica) => pools.of(replica.pool).delete(replica),
   },
   {
     title: 'a move to the trash',
     before: create,
-    change: (replica) => store.trash(replica, '{}'),
+    change: (replica) => pools.of(replica.pool).trash(replica, '{}'),
   },
   {
     title: 'a restore from the trash',
-    before: (replica) => create(replica).then(() => store.trash(replica, '{}')),
-    change: (replica) => store.restore(replica),
+    before: (replica) => create(replica).then(() => pools.of(replica.pool).trash(replica, '{}')),
+    change: (replica) => pools.of(replica.pool).restore(replica),
     interruptions: ['after trash rename'],
     // Only the trash reads the label.
     harmless: /removal of v111111111\/volume.json/,
   },
   {
     title: 'a purge',
-    before: (replica) => createWithSnapshot(replica).then(() => store.trash(replica, '{}')),
-    change: (replica) => store.purge(replica),
+    before: (replica) => createWithSnapshot(replica).then(() => pools.of(replica.pool).trash(replica, '{}')),
+    change: (replica) => pools.of(replica.pool).purge(replica),
   },
   {
     title: 'the mark of a move',
     before: create,
-    change: (replica) => store.moveMarks.mark(replica, successor),
+    change: (replica) => pools.of(replica.pool).moveMarks.mark(replica, successor),
     interruptions: ['after move mark'],
   },
   {
     title: 'the removal of that mark',
-    before: (replica) => create(replica).then(() => store.moveMarks.mark(replica, successor)),
-    change: (replica) => store.moveMarks.unmark({ ...replica, generation: 3 }),
+    before: (replica) =>
+      create(replica).then(() => pools.of(replica.pool).moveMarks.mark(replica, successor)),
+    change: (replica) => pools.of(replica.pool).moveMarks.unmark({ ...replica, generation: 3 }),
   },
   {
     title: 'the note of a cutover',
     before: create,
-    change: (replica) => store.moveMarks.noteCutover(replica, { node: 'two', generation: 2 }),
+    change: (replica) =>
+      pools.of(replica.pool).moveMarks.noteCutover(replica, { node: 'two', generation: 2 }),
   },
   {
     title: 'the last pass of a move',
@@ -233,7 +245,7 @@ const CHANGES: readonly Change[] = [
   {
     title: 'the adoption of moved data',
     before: (replica) => createWithSnapshot(inOtherPool(replica)).then(() => receive(replica, true)),
-    change: (replica) => store.transfers.adopt(ctx, replica),
+    change: (replica) => pools.of(replica.pool).transfers.adopt(ctx, replica),
     interruptions: ['after adoption of data'],
     // A rename is atomic, so the sync of its new directory is enough.
     harmless: /: removal of incoming-v111111111\//,
@@ -244,7 +256,8 @@ async function violationsOf(change: Change, interruption?: FailPoint): Promise<s
   const { pool = 'ext4', isThick = false, harmless } = change;
   const replica = { pool, volumeId: 'v111111111', sizeBytes: 4 * MIB, generation: 1, isThick };
   onTestFinished(async () => {
-    for (const one of [replica, otherVolume(replica), inOtherPool(replica)]) await store.delete(one);
+    for (const one of [replica, otherVolume(replica), inOtherPool(replica)])
+      await pools.of(one.pool).delete(one);
   });
   await change.before(replica);
   const disk = await watchPool(pool);
@@ -252,7 +265,7 @@ async function violationsOf(change: Change, interruption?: FailPoint): Promise<s
     hookFailPoints((point) => (point === interruption ? Promise.reject(new Error('killed')) : undefined));
     await expect(change.change(replica)).rejects.toThrow('killed');
     hookFailPoints(null);
-    store = host.startStore();
+    pools = host.startPools();
   }
   await change.change(replica);
   disk.requireSafe('return');
@@ -283,7 +296,7 @@ describe('the keeper', () => {
   /** Returns what the keeper does during `work`, from its last write of data on. */
   async function lastSteps(source: Replica, work: () => Promise<void>): Promise<string[]> {
     onTestFinished(async () => {
-      for (const one of [replica, inOtherPool(replica)]) await store.delete(one);
+      for (const one of [replica, inOtherPool(replica)]) await pools.of(one.pool).delete(one);
     });
     await create(source);
     host.write(source, 'rows');
@@ -314,14 +327,14 @@ describe('the keeper', () => {
 
 it('a backup gets no private copy whose sync has failed', async () => {
   const replica = { pool: 'ext4', volumeId: 'v111111111', sizeBytes: 4 * MIB, generation: 1, isThick: false };
-  onTestFinished(() => store.delete(replica));
+  onTestFinished(() => pools.of(replica.pool).delete(replica));
   await create(replica);
   const failing = { isShared: false, synced: () => Promise.reject(new Error('the sync has failed')) };
   vi.spyOn(keeperJobs, 'copyFile').mockResolvedValue(failing);
-  await store.snapshots.capture(ctx, replica, 'private', ignore);
-  await expect(store.snapshots.keepPrivate(ctx, replica, 'private', undefined)).rejects.toThrow(
-    'the sync has failed',
-  );
+  await pools.of(replica.pool).snapshots.capture(ctx, replica, 'private', ignore);
+  await expect(
+    pools.of(replica.pool).snapshots.keepPrivate(ctx, replica, 'private', undefined),
+  ).rejects.toThrow('the sync has failed');
 });
 
 it('the mounter syncs the new size of a file', async () => {

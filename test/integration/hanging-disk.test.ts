@@ -14,12 +14,12 @@ import { isDeviceInUse } from '../../src/dataplane/access/access.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from '../support/keeper.js';
 import { defaultOptions } from '../fakes/volume.js';
-import { storeMounter } from '../fakes/mounter.js';
+import { poolMounter } from '../fakes/mounter.js';
 import { signalAll } from '../support/suspension.js';
 
 const root = mkdtempSync(join(tmpdir(), 'hanging-'));
@@ -147,11 +147,12 @@ it('the plugin does not write to a pool while the keeper waits for its disk', as
     generation: 1,
     isThick: false,
   };
-  const store = createFileStore({
+  const pools = createFilePools({
     paths: { ...paths, letKeeperWrite: mounter.letKeeperWrite },
-    mounter: storeMounter,
+    mounter: poolMounter,
   });
-  const create = () => store.create(within(20_000), newVolume, () => Promise.resolve(false));
+  const create = () =>
+    pools.of(newVolume.pool).create(within(20_000), newVolume, () => Promise.resolve(false));
   run('fsfreeze', '-f', pool);
   try {
     await expect(create()).rejects.toThrow(/pool hanging does not answer.*thaw/);

@@ -14,8 +14,8 @@ import { PoolHost, readText, run } from '../support/real-pools.js';
 const MIB = 2 ** 20;
 const host = new PoolHost();
 const { ctx } = host;
-const store = host.startStore();
-const { snapshots } = store;
+const pools = host.startPools();
+const snapshotsOf = ({ pool }: Replica) => pools.of(pool).snapshots;
 
 beforeAll(() => {
   for (const type of ['ext4', 'xfs', 'btrfs'] as const) host.addPool(type, type);
@@ -34,24 +34,24 @@ function replicaIn(pool: string, more: Partial<Replica> = {}): Replica {
     isThick: false,
     ...more,
   };
-  onTestFinished(() => store.delete(replica));
+  onTestFinished(() => pools.of(replica.pool).delete(replica));
   return replica;
 }
 
 async function create(pool: string, more?: Partial<Replica>): Promise<Replica> {
   const replica = replicaIn(pool, more);
-  await store.create(ctx, replica, () => Promise.resolve(false));
+  await pools.of(replica.pool).create(ctx, replica, () => Promise.resolve(false));
   return replica;
 }
 
 async function take(replica: Replica, name: string, progress: Progress = ignore) {
-  await snapshots.capture(ctx, replica, name, progress);
-  return snapshots.commit(ctx, replica, labelOf(name));
+  await snapshotsOf(replica).capture(ctx, replica, name, progress);
+  return snapshotsOf(replica).commit(ctx, replica, labelOf(name));
 }
 
 const rollBack = (replica: Replica, name: string, kept = 'kept') =>
-  snapshots.rollBack(ctx, replica, { name, kept: labelOf(kept), progress: ignore });
-const exchange = (replica: Replica, name: string, by = snapshots) => {
+  snapshotsOf(replica).rollBack(ctx, replica, { name, kept: labelOf(kept), progress: ignore });
+const exchange = (replica: Replica, name: string, by = snapshotsOf(replica)) => {
   const kept = labelOf('kept', { exchangedWith: { name, fileSystemBytes: 0 } });
   return by.rollBack(ctx, replica, { name, kept, progress: ignore });
 };
@@ -59,7 +59,7 @@ const fileOf = ({ pool, volumeId }: Replica, name: string, file = 'disk.img') =>
   join(host.directoryOf(pool), `snapshots-${volumeId}`, name, file);
 const unfinishedIn = (pool: string) =>
   fs.readdirSync(host.directoryOf(pool)).filter((name) => name.startsWith('unfinished-'));
-const names = async (replica: Replica) => (await snapshots.list(replica)).map(({ name }) => name);
+const names = async (replica: Replica) => (await snapshotsOf(replica).list(replica)).map(({ name }) => name);
 
 function writeAt(replica: Replica, data: Buffer, position: number): void {
   const file = fs.openSync(host.fileOf(replica), 'r+');
@@ -84,7 +84,7 @@ it('a copy has each byte of its source, also one that is only in the cache, and 
   for (const position of [0, 4095, MIB - 1, 9 * MIB + 17, 32 * MIB + 698])
     writeAt(replica, randomBytes(2).fill(1, 0, 1), position);
   writeAt(replica, randomBytes(3 * MIB), 20 * MIB + 5);
-  expect((await snapshots.estimate(ctx, replica)).copyBytes).toBeGreaterThan(11 * MIB);
+  expect((await snapshotsOf(replica).estimate(ctx, replica)).copyBytes).toBeGreaterThan(11 * MIB);
   expect((await take(replica, 'a')).allocatedBytes).toBeLessThan(3.1 * MIB);
   run('cmp', host.fileOf(replica), fileOf(replica, 'a'));
 });
@@ -113,13 +113,13 @@ it('a copy stops before the reserve of its pool, and leaves nothing', async () =
   const copies = [
     () => take(replica, 'b'),
     () => rollBack(replica, 'a'),
-    () => snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore }),
+    () => snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore }),
   ];
   for (const copy of copies) {
     await expect(copy()).rejects.toMatchObject({ code: 'no_space', message: /keeps 128/ });
     await waitFor('the copy is gone', () => unfinishedIn('ext4').length === 0);
   }
-  expect([await names(replica), host.read(replica), await store.sizeOf(clone)]).toEqual([
+  expect([await names(replica), host.read(replica), await pools.of(clone.pool).sizeOf(clone)]).toEqual([
     ['a'],
     'live',
     null,
@@ -143,7 +143,7 @@ it('a canceled capture leaves nothing', async () => {
   const replica = await create('ext4');
   writeAt(replica, randomBytes(24 * MIB), 0);
   const cancel = new AbortController();
-  const capture = snapshots.capture({ ...ctx, signal: cancel.signal }, replica, 'a', () => {
+  const capture = snapshotsOf(replica).capture({ ...ctx, signal: cancel.signal }, replica, 'a', () => {
     cancel.abort();
   });
   await expect(capture).rejects.toMatchObject({ code: 'canceled' });
@@ -158,7 +158,7 @@ it('a rollback in a pool that shares no blocks copies only the snapshot', async 
   fs.linkSync(host.fileOf(replica), join(dirname(host.fileOf(replica)), `used-${String(ino)}.img`));
   const generation = await rollBack(replica, 'a');
   expect(fs.statSync(fileOf(replica, 'kept'))).toMatchObject({ ino, nlink: 1 });
-  await store.verify({ ...replica, generation });
+  await pools.of(replica.pool).verify({ ...replica, generation });
 });
 
 it('a target cannot change the kept data through a name that it has given the file', async () => {
@@ -198,8 +198,8 @@ it('a rollback repairs a volume that another program has overwritten', async () 
   const replica = await create('xfs');
   await take(replica, 'a');
   fs.writeFileSync(join(dirname(host.fileOf(replica)), 'overwritten'), '1\n');
-  await expect(store.verify(replica)).rejects.toMatchObject({ code: 'conflict' });
-  await store.verify({ ...replica, generation: await rollBack(replica, 'a') });
+  await expect(pools.of(replica.pool).verify(replica)).rejects.toMatchObject({ code: 'conflict' });
+  await pools.of(replica.pool).verify({ ...replica, generation: await rollBack(replica, 'a') });
 });
 
 it('on btrfs, each copy has the attribute NOCOW if its source has, so that they can share their blocks', async () => {
@@ -211,7 +211,7 @@ it('on btrfs, each copy has the attribute NOCOW if its source has, so that they 
   run('chattr', '+c', pool);
   expect(await take(replica, 'a')).toMatchObject({ isCopy: false });
   await rollBack(replica, 'a');
-  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
   expect([replica, clone].map((one) => hasNoCow(host.fileOf(one)))).toEqual([true, true]);
   // A file that was restored from a backup may lack the attribute, in a pool that gives it to new files.
   run('chattr', '-c', pool);
@@ -230,15 +230,15 @@ it.each(['xfs', 'btrfs'])('on %s, a thick volume has all of its blocks for itsel
       run('sync', '--file-system', host.directoryOf(pool));
       return !run('filefrag', '-v', host.fileOf(one)).includes('shared');
     });
-    expect(await store.allocatedBytes(one)).toBeGreaterThanOrEqual(one.sizeBytes);
+    expect(await pools.of(one.pool).allocatedBytes(one)).toBeGreaterThanOrEqual(one.sizeBytes);
     expect(host.read(one)).toBe('data');
   };
-  expect(await snapshots.estimate(ctx, replica)).toMatchObject({ isInstant: false });
+  expect(await snapshotsOf(replica).estimate(ctx, replica)).toMatchObject({ isInstant: false });
   expect(await take(replica, 'a')).toMatchObject({ isCopy: true });
   await expectThick(replica);
   await rollBack(replica, 'a');
   await expectThick(replica);
-  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
   await expectThick(clone);
 });
 
@@ -248,10 +248,12 @@ it('a clone gets its data only after `prepare` has succeeded', async () => {
   const clone = replicaIn('xfs', { volumeId: 'v222222222' });
   const source = { origin: replica, name: 'a', progress: ignore };
   const fail = () => Promise.reject(new Error('no new UUID'));
-  await expect(snapshots.clone(ctx, clone, { ...source, prepare: fail })).rejects.toThrow('no new UUID');
-  expect(await store.sizeOf(clone)).toBeNull();
+  await expect(snapshotsOf(clone).clone(ctx, clone, { ...source, prepare: fail })).rejects.toThrow(
+    'no new UUID',
+  );
+  expect(await pools.of(clone.pool).sizeOf(clone)).toBeNull();
   const prepare = (file: string) => fs.promises.writeFile(file, 'new', { flag: 'r+' });
-  await snapshots.clone(ctx, clone, { ...source, prepare });
+  await snapshotsOf(clone).clone(ctx, clone, { ...source, prepare });
   expect([host.fileOf(clone), fileOf(replica, 'a')].map((file) => run('head', '-c3', file))).toEqual([
     'new',
     '\0\0\0',
@@ -263,9 +265,9 @@ it('a clone does not replace data that has come back from the trash during its c
   await take(replica, 'a');
   const clone = await create('xfs', { volumeId: 'v222222222' });
   host.write(clone, 'of the user');
-  await store.trash(clone, '');
-  const prepare = () => store.restore(clone);
-  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
+  await pools.of(clone.pool).trash(clone, '');
+  const prepare = () => pools.of(clone.pool).restore(clone);
+  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
   expect(host.read(clone)).toBe('of the user');
 });
 
@@ -275,9 +277,9 @@ it('after a rollback the pool claims the blocks that the volume shares, even if 
   await take(replica, 'a');
   fs.truncateSync(host.fileOf(replica));
   fs.truncateSync(host.fileOf(replica), replica.sizeBytes);
-  expect(await store.claims.count(replica)).toMatchObject({ sharedBytes: 0 });
+  expect(await pools.of(replica.pool).claims.count(replica)).toMatchObject({ sharedBytes: 0 });
   await rollBack(replica, 'a');
-  expect(await store.diskOf('xfs')).toMatchObject({ claimedBytes: MIB });
+  expect(await pools.of('xfs').disk()).toMatchObject({ claimedBytes: MIB });
 });
 
 it('a snapshot with a damaged description stays usable, and one with damaged data is refused', async () => {
@@ -291,18 +293,22 @@ it('a snapshot with a damaged description stays usable, and one with damaged dat
   await expect(rollBack(replica, 'a')).rejects.toThrow('snapshot a is damaged');
   await rollBack(replica, 'b');
   expect(host.read(replica)).toBe('old');
-  await expect(snapshots.delete(ctx, replica, '../v111111111')).rejects.toMatchObject({
+  await expect(snapshotsOf(replica).delete(ctx, replica, '../v111111111')).rejects.toMatchObject({
     code: 'invalid_argument',
   });
 });
 
 it('a copy of a snapshot belongs to no schedule, and is ignored if no command could name it', async () => {
   const replica = await create('ext4');
-  await snapshots.capture(ctx, replica, 'a', ignore);
-  await snapshots.commit(ctx, replica, { ...labelOf('a'), kind: 'schedule', periods: ['hourly'] });
+  await snapshotsOf(replica).capture(ctx, replica, 'a', ignore);
+  await snapshotsOf(replica).commit(ctx, replica, { ...labelOf('a'), kind: 'schedule', periods: ['hourly'] });
   const directory = dirname(fileOf(replica, 'a'));
   for (const suffix of ['.keep', '~', ' copy']) fs.cpSync(directory, directory + suffix, { recursive: true });
-  const listed = (await snapshots.list(replica)).map(({ name, kind, periods }) => [name, kind, periods]);
+  const listed = (await snapshotsOf(replica).list(replica)).map(({ name, kind, periods }) => [
+    name,
+    kind,
+    periods,
+  ]);
   expect(listed.sort()).toEqual([
     ['a', 'schedule', ['hourly']],
     ['a.keep', 'manual', undefined],
@@ -314,9 +320,11 @@ it('the snapshots of a volume whose data is lost are reported, and give a clone'
   host.write(replica, 'old');
   await take(replica, 'a');
   fs.rmSync(dirname(host.fileOf(replica)), { recursive: true });
-  expect(await store.list()).toMatchObject([{ location: '/var/lib/openebs/pools/xfs/snapshots-v111111111' }]);
+  expect(await pools.collect('all', (pool) => pool.list())).toMatchObject([
+    { location: '/var/lib/openebs/pools/xfs/snapshots-v111111111' },
+  ]);
   const clone = replicaIn('xfs', { volumeId: 'v222222222' });
-  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
   expect(host.read(clone)).toBe('old');
 });
 
@@ -324,30 +332,30 @@ it('the trash counts snapshots, and its purge leaves those of data that was rest
   const replica = await create('ext4');
   writeAt(replica, randomBytes(MIB), 0);
   for (const name of ['a', 'b']) await take(replica, name);
-  await store.trash(replica, '');
-  expect(await store.findInTrash(replica)).toMatchObject({ allocatedBytes: 3 * MIB });
+  await pools.of(replica.pool).trash(replica, '');
+  expect(await pools.of(replica.pool).findInTrash(replica)).toMatchObject({ allocatedBytes: 3 * MIB });
   const description = fileOf(replica, 'a', 'snapshot.json');
   fs.renameSync(description, `${description}.aside`);
   fs.mkdirSync(description);
-  expect(await store.findInTrash(replica), 'with an unreadable snapshot').toMatchObject({
+  expect(await pools.of(replica.pool).findInTrash(replica), 'with an unreadable snapshot').toMatchObject({
     allocatedBytes: MIB,
   });
   fs.rmdirSync(description);
   fs.renameSync(`${description}.aside`, description);
-  await store.create(ctx, replica, () => Promise.resolve(false));
-  await store.purge(replica);
+  await pools.of(replica.pool).create(ctx, replica, () => Promise.resolve(false));
+  await pools.of(replica.pool).purge(replica);
   expect(await names(replica)).toEqual(['a', 'b']);
 });
 
 it('after a restart, the regular check erases the captures of the earlier process, and only those', async () => {
   const replica = await create('ext4');
-  await snapshots.capture(ctx, replica, 'earlier', ignore);
+  await snapshotsOf(replica).capture(ctx, replica, 'earlier', ignore);
   const [earlier] = unfinishedIn('ext4');
-  const restarted = host.startStore();
-  await restarted.snapshots.capture(ctx, replica, 'a', ignore);
-  await restarted.maintain(ctx, replica);
+  const restarted = host.startPools();
+  await restarted.of(replica.pool).snapshots.capture(ctx, replica, 'a', ignore);
+  await restarted.of(replica.pool).maintain(ctx, replica);
   await waitFor('the capture is gone', () => !unfinishedIn('ext4').includes(earlier!));
-  await restarted.snapshots.commit(ctx, replica, labelOf('a'));
+  await restarted.of(replica.pool).snapshots.commit(ctx, replica, labelOf('a'));
   expect(await names(replica)).toEqual(['a']);
 });
 
@@ -372,23 +380,23 @@ it('a volume that has lost its backing file offers its snapshots, and keeps them
   const replica = await create('ext4');
   await take(replica, 'good');
   fs.rmSync(host.fileOf(replica));
-  await expect(store.verify(replica)).rejects.toThrow('-o from=NAME@good NEW');
+  await expect(pools.of(replica.pool).verify(replica)).rejects.toThrow('-o from=NAME@good NEW');
   await expect(rollBack(replica, 'good')).rejects.toBeInstanceOf(LostDataError);
-  await store.trash(replica, '{}');
-  expect(await store.findInTrash(replica)).toMatchObject({ hasData: true });
-  await store.restore(replica);
-  await expect(store.verify(replica)).rejects.toThrow('has 0 bytes');
+  await pools.of(replica.pool).trash(replica, '{}');
+  expect(await pools.of(replica.pool).findInTrash(replica)).toMatchObject({ hasData: true });
+  await pools.of(replica.pool).restore(replica);
+  await expect(pools.of(replica.pool).verify(replica)).rejects.toThrow('has 0 bytes');
   await rollBack(replica, 'good');
-  await store.verify(replica);
+  await pools.of(replica.pool).verify(replica);
 });
 
-/** Makes a pool with the files that another one has now, as a crash would leave them. Returns the store of the next process. */
+/** Makes a pool with the files that another one has now, as a crash would leave them. Returns the pools of the next process. */
 function afterCrash(pool: string, copy: string) {
   host.addCopyOf(pool, copy);
   onTestFinished(() => {
     host.removePool(copy);
   });
-  return host.startStore();
+  return host.startPools();
 }
 
 it.each([
@@ -425,8 +433,12 @@ it.each<[FailPoint, hasSwitched: boolean]>([
     host.write(small, 'old');
     await take(small, 'a');
     host.write(small, 'live');
-    const grown = { ...small, sizeBytes: 40 * MIB, generation: await store.grow(ctx, small, 40 * MIB) };
-    let restarted = store;
+    const grown = {
+      ...small,
+      sizeBytes: 40 * MIB,
+      generation: await pools.of(small.pool).grow(ctx, small, 40 * MIB),
+    };
+    let restarted = pools;
     hookFailPoints((point) => {
       if (point !== wanted) return undefined;
       run('sync', '--file-system', host.directoryOf('small'));
@@ -438,15 +450,18 @@ it.each<[FailPoint, hasSwitched: boolean]>([
 
     const replica = { ...grown, pool: 'rebooted' };
     const state = async () => {
-      const all = await restarted.snapshots.list(replica);
+      const all = await restarted.of(replica.pool).snapshots.list(replica);
       return {
         live: host.read(replica),
         ...Object.fromEntries(all.map(({ name }) => [name, readText(fileOf(replica, name))])),
       };
     };
     expect(await state()).toEqual(hasSwitched ? { live: 'old', kept: 'live' } : { live: 'live', a: 'old' });
-    if (!hasSwitched) expect(await restarted.snapshots.exchangeClaim(ctx, replica, 'a')).toBe(0);
-    await restarted.verify({ ...replica, generation: await exchange(replica, 'a', restarted.snapshots) });
+    if (!hasSwitched)
+      expect(await restarted.of(replica.pool).snapshots.exchangeClaim(ctx, replica, 'a')).toBe(0);
+    await restarted
+      .of(replica.pool)
+      .verify({ ...replica, generation: await exchange(replica, 'a', restarted.of(replica.pool).snapshots) });
     expect(await state()).toEqual({ live: 'old', kept: 'live' });
     expect(fs.readdirSync(dirname(dirname(fileOf(replica, 'kept'))))).toEqual(['kept']);
     expect(fs.statSync(fileOf(replica, 'kept')).ino, 'no copy').toBe(fs.statSync(fileOf(grown, 'kept')).ino);
@@ -457,9 +472,11 @@ it('a snapshot is not exchanged if it is damaged, or if its file has another nam
   const replica = await create('ext4');
   for (const name of ['a', 'b']) await take(replica, name);
   fs.truncateSync(fileOf(replica, 'a'), MIB);
-  await expect(snapshots.exchangeClaim(ctx, replica, 'a')).rejects.toThrow('snapshot a is damaged');
+  await expect(snapshotsOf(replica).exchangeClaim(ctx, replica, 'a')).rejects.toThrow(
+    'snapshot a is damaged',
+  );
   run('cp', '-al', dirname(fileOf(replica, 'b')), dirname(fileOf(replica, 'b.keep')));
-  expect(await snapshots.exchangeClaim(ctx, replica, 'b')).toBeNull();
+  expect(await snapshotsOf(replica).exchangeClaim(ctx, replica, 'b')).toBeNull();
 });
 
 // btrfs reports an extent as shared while any part of it is.
@@ -475,17 +492,17 @@ it.each([
     for (const name of ['a', 'b']) await take(replica, name);
     writeAt(replica, randomBytes(overwrittenBytes), 8 * MIB);
     host.write(replica, 'live');
-    const { sharedBytes } = await store.claims.count(replica);
-    expect(await snapshots.exchangeClaim(ctx, replica, 'a')).toBeGreaterThanOrEqual(
+    const { sharedBytes } = await pools.of(replica.pool).claims.count(replica);
+    expect(await snapshotsOf(replica).exchangeClaim(ctx, replica, 'a')).toBeGreaterThanOrEqual(
       sharedBytes + overwrittenBytes,
     );
-    await snapshots.delete(ctx, replica, 'b');
+    await snapshotsOf(replica).delete(ctx, replica, 'b');
     // xfs frees the blocks of a deleted file in the background, and a freeze waits for that.
     for (const flag of ['--freeze', '--unfreeze']) run('fsfreeze', flag, host.directoryOf(pool));
-    expect(await snapshots.exchangeClaim(ctx, replica, 'a')).toBe(0);
+    expect(await snapshotsOf(replica).exchangeClaim(ctx, replica, 'a')).toBe(0);
     await exchange(replica, 'a');
     expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
-    expect((await store.claims.count(replica)).sharedBytes).toBe(sharedBytes);
+    expect((await pools.of(replica.pool).claims.count(replica)).sharedBytes).toBe(sharedBytes);
   },
 );
 
@@ -515,7 +532,12 @@ it('an exchange waits for a clone that copies its snapshot', async () => {
     copying.resolve(undefined);
     return mayEnd.promise;
   };
-  const cloning = snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
+  const cloning = snapshotsOf(clone).clone(ctx, clone, {
+    origin: replica,
+    name: 'a',
+    progress: ignore,
+    prepare,
+  });
   await copying.promise;
   const exchanging = exchange(replica, 'a');
   // This would get the lock after the exchange, if that did not wait.

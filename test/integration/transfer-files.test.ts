@@ -10,10 +10,10 @@ import {
   expectTransferred,
   expectNoJobs,
   host,
+  pools,
   prepare,
   pull,
   pullThrough,
-  transfers,
   write,
   writeAt,
 } from '../support/transfer-pools.js';
@@ -65,7 +65,9 @@ it('data that changes on its way is found when it is read back, and travels agai
     if (before <= MIB && MIB < before + piece.length) piece[MIB - before]! ^= 1;
   });
   await expect(damaged).rejects.toThrow('the disk of pool ext4 has returned other data than was sent');
-  await expect(transfers.adopt(ctx, move.moved)).rejects.toMatchObject({ code: 'not_found' });
+  await expect(pools.of(move.moved.pool).transfers.adopt(ctx, move.moved)).rejects.toMatchObject({
+    code: 'not_found',
+  });
   expect((await pull(move, true)).sentBytes).toBe(CHUNK);
   await expectTransferred(move);
 });

@@ -9,7 +9,7 @@ import { createDirectAccess } from '../../src/dataplane/access/direct-access.js'
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createIscsiAccess } from '../../src/dataplane/access/iscsi-access.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { rejectReplaced } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory } from '../../src/dataplane/pools/file/layout.js';
@@ -102,7 +102,10 @@ async function startWorlds(): Promise<Record<'direct' | 'iscsi', AccessWorld>> {
   targetsWorld = {
     targets,
     specOf: (volumeId, epoch) => specOf(volumeId, epoch, 'iscsi').target,
-    createData: (spec) => createFileStore(options).create(ctx, spec, () => Promise.resolve(false)),
+    createData: (spec) =>
+      createFilePools(options)
+        .of(spec.pool)
+        .create(ctx, spec, () => Promise.resolve(false)),
   };
   allowOnlyFrom = (volumeId, onlyFrom) => {
     const { target } = specOf(volumeId, 1, 'iscsi');
@@ -112,7 +115,9 @@ async function startWorlds(): Promise<Record<'direct' | 'iscsi', AccessWorld>> {
     start,
     async serve(volumeId, epoch): Promise<DeviceSpec> {
       const { device, target } = specOf(volumeId, epoch, kind);
-      await createFileStore(options).create(ctx, target, () => Promise.resolve(false));
+      await createFilePools(options)
+        .of(target.pool)
+        .create(ctx, target, () => Promise.resolve(false));
       await targets.ensure(ctx, target);
       return device;
     },

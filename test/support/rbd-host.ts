@@ -1,4 +1,4 @@
-/** The RBD store on a real Ceph, with the real programs of the client image. It needs no engine. */
+/** A Ceph pool on a real Ceph, with the real programs of the client image. It needs no engine. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,8 +9,9 @@ import type { Ctx } from '../../src/context.js';
 import { cephConfig, type CephPool, imageSpec } from '../../src/dataplane/pools/ceph/client/ceph.js';
 import { ContainerJobs, type JobOptions } from '../../src/dataplane/jobs/container-jobs.js';
 import { imageOf } from '../../src/dataplane/pools/ceph/names.js';
-import { createRbdStore } from '../../src/dataplane/pools/ceph/ceph-pool.js';
-import type { ReplicaKey, Store } from '../../src/dataplane/pools/pool.js';
+import { createCephPools } from '../../src/dataplane/pools/ceph/ceph-pool.js';
+import type { ReplicaKey } from '../../src/dataplane/pools/pool.js';
+import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { createLog } from '../../src/log.js';
 import { cephClientTree, type LocalCephClient, startLocalCeph } from './ceph-client.js';
 import { type LabCeph, RBD_POOL, startCeph } from './ceph.js';
@@ -63,9 +64,9 @@ export class RbdHost {
     return this.#server;
   }
 
-  /** Returns the store of a plugin that has just started. */
-  startStore(node = 'host'): Store {
-    return createRbdStore(this.ctx, {
+  /** Returns the pools of a plugin that has just started. */
+  startPools(node = 'host'): PoolKind {
+    return createCephPools(this.ctx, {
       ceph: this.#client,
       jobs: this.#jobs,
       node,

@@ -1,4 +1,4 @@
-/** The file store with its real programs, on a real file system in a file. It needs no engine. */
+/** A file pool with its real programs, on a real file system in a file. It needs no engine. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -19,10 +19,11 @@ import { afterAll, beforeAll } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createFileStore } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
 import { backingFile } from '../../src/dataplane/pools/file/layout.js';
 import type { PoolPaths } from '../../src/dataplane/pools/file/pool-probe.js';
-import type { ReplicaKey, Store } from '../../src/dataplane/pools/pool.js';
+import type { ReplicaKey } from '../../src/dataplane/pools/pool.js';
+import { createPools, type Pools } from '../../src/dataplane/pools/pools.js';
 import { attempt } from '../../src/lib/attempt.js';
 import { createLog } from '../../src/log.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from './keeper.js';
@@ -39,7 +40,7 @@ export class PoolHost {
   readonly root = mkdtempSync(join(tmpdir(), 'pools-'));
   readonly paths = createHostPaths(this.root, '/mnt');
   readonly mounter = createMounter(this.ctx, this.paths);
-  readonly pools: PoolPaths = {
+  readonly poolPaths: PoolPaths = {
     ...this.paths,
     letKeeperWork: this.mounter.letKeeperWork,
     letKeeperWrite: this.mounter.letKeeperWrite,
@@ -67,14 +68,14 @@ export class PoolHost {
     this.#keeper = await startKeeper(this.paths, this.#programs);
   }
 
-  /** Returns the store of a plugin that has just started. `beforeJob` runs after all checks, just before the keeper gets a job. */
-  startStore(beforeJob?: (job: string) => void): Store {
+  /** Returns the pools of a plugin that has just started. `beforeJob` runs after all checks, just before the keeper gets a job. */
+  startPools(beforeJob?: (job: string) => void): Pools {
     const { mounter } = this;
     const letKeeperWork: PoolPaths['letKeeperWork'] = (job, directory, file) => {
       beforeJob?.(job);
       return mounter.letKeeperWork(job, directory, file);
     };
-    return createFileStore({ paths: { ...this.pools, letKeeperWork }, mounter });
+    return createPools(createFilePools({ paths: { ...this.poolPaths, letKeeperWork }, mounter }));
   }
 
   /** Returns these system calls of the keeper's jobs during `work`, one line of strace for each. */

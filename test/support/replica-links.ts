@@ -1,7 +1,7 @@
-/** Two real links on loopback, over which one store pulls the replicas of its own pools as if another host had them. */
+/** Two real links on loopback, over which one host pulls the replicas of its own pools as if another host had them. */
 import { join } from 'node:path';
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
-import type { Store } from '../../src/dataplane/pools/pool.js';
+import type { Pools } from '../../src/dataplane/pools/pools.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { type PullDeps, serveReplicas } from '../../src/volumes/storing/replica-transfers.js';
 import { freePort } from './free-ports.js';
@@ -16,18 +16,18 @@ export interface ReplicaLinks extends PullDeps {
 }
 
 /** The links end with the host. */
-export async function startReplicaLinks({ ctx, root }: PoolHost, store: Store): Promise<ReplicaLinks> {
+export async function startReplicaLinks({ ctx, root }: PoolHost, pools: Pools): Promise<ReplicaLinks> {
   const certificates = await ensureCertificates(join(root, 'certificates'), { addresses: [] });
   const port = await freePort();
   const shared = { certificates: () => certificates };
   const peers = () => [peerAt(OTHER_HOST, 'web2', port)];
   const link = await startAuthorityLink(ctx, { ...shared, node: THIS_HOST, peers });
-  serveReplicas(ctx, link, store);
-  serveReplicas(ctx, await startAuthorityLink(ctx, { ...shared, node: OTHER_HOST, port }), store);
+  serveReplicas(ctx, link, pools);
+  serveReplicas(ctx, await startAuthorityLink(ctx, { ...shared, node: OTHER_HOST, port }), pools);
   const snapshotSpace = new SnapshotSpace({
-    store,
+    pools,
     trash: { hint: () => Promise.resolve('') },
     balloons: { adjust: () => Promise.resolve(), claimsFell: () => undefined },
   });
-  return { link, store, snapshotSpace, certificates };
+  return { link, pools, snapshotSpace, certificates };
 }

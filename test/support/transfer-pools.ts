@@ -21,17 +21,15 @@ export const CHUNK = 64 * KIB;
 export const host = new PoolHost();
 /** Ends with the test file. */
 export const { ctx } = host;
-/** The store of all pools. */
-export const store = host.startStore();
-/** Its transfers. */
-export const { transfers } = store;
+/** All pools of the host. */
+export const pools = host.startPools();
 /** Set before the first test. */
 export let links: ReplicaLinks;
 
 beforeAll(async () => {
   host.addPool('old', 'xfs');
   for (const type of ['ext4', 'xfs', 'btrfs'] as const) host.addPool(type, type);
-  links = await startReplicaLinks(host, store);
+  links = await startReplicaLinks(host, pools);
 });
 afterEach(() => {
   hookFailPoints(null);
@@ -49,9 +47,9 @@ export async function prepare(pool: string, more: Partial<Replica> = {}): Promis
   const source = { pool: 'old', volumeId, sizeBytes: 16 * MIB, generation: 1, isThick: false, ...more };
   const moved = { ...source, pool, generation: 2 };
   onTestFinished(async () => {
-    for (const replica of [source, moved]) await store.delete(replica);
+    for (const replica of [source, moved]) await pools.of(replica.pool).delete(replica);
   });
-  await store.create(ctx, source, () => Promise.resolve(false));
+  await pools.of(source.pool).create(ctx, source, () => Promise.resolve(false));
   return { source, moved };
 }
 
@@ -69,8 +67,8 @@ export const write = ({ source }: Move, bytes: number, position = 0) => {
 
 /** Takes a snapshot of the source. */
 export async function take({ source }: Move, name: string): Promise<void> {
-  await store.snapshots.capture(ctx, source, name, ignore);
-  await store.snapshots.commit(ctx, source, labelOf(name));
+  await pools.of(source.pool).snapshots.capture(ctx, source, name, ignore);
+  await pools.of(source.pool).snapshots.commit(ctx, source, labelOf(name));
 }
 
 /** Describes a move for `pullReplica`. */
@@ -92,12 +90,12 @@ export async function pullThrough(
 ) {
   const { source, moved } = move;
   let bytes = 0;
-  return transfers.receive(caller, moved, {
-    offer: await transfers.offer(ctx, source),
+  return pools.of(moved.pool).transfers.receive(caller, moved, {
+    offer: await pools.of(source.pool).transfers.offer(ctx, source),
     isLast: true,
     progress: ignore,
     async connect(_ctx, part) {
-      const sender = await transfers.send(ctx, source, part);
+      const sender = await pools.of(source.pool).transfers.send(ctx, source, part);
       const readable = new Transform({
         transform(piece: Buffer, _encoding, done) {
           try {
@@ -122,8 +120,8 @@ export const allocatedBytes = (replica: Replica) => fs.statSync(host.fileOf(repl
 
 /** Adopts the data, and checks each byte of it, and that nothing else remains. */
 export async function expectTransferred({ source, moved }: Move, snapshots: string[] = []): Promise<void> {
-  await transfers.adopt(ctx, moved);
-  await store.verify(moved);
+  await pools.of(moved.pool).transfers.adopt(ctx, moved);
+  await pools.of(moved.pool).verify(moved);
   run('cmp', host.fileOf(source), host.fileOf(moved));
   for (const name of snapshots) {
     run('cmp', snapshotOf(source, name), snapshotOf(moved, name));

@@ -49,7 +49,7 @@ export function startBackground(ctx: Ctx, parts: BackgroundParts): Background {
     link: cluster.link,
     liveness: cluster.liveness,
     scheduling: volumes.scheduling,
-    store: volumes.store,
+    pools: volumes.deps.pools,
   });
   return { clustering, maintenance: maintainHost(ctx, parts, clustering) };
 }
@@ -80,7 +80,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     autogrow: volumes.autogrow,
     use: volumes.use,
     spaces: volumes.spaces,
-    pools: volumes.pools,
+    pools: volumes.poolService,
     ceph: volumes.ceph,
     trash: volumes.trash,
     relieveLostHosts: parts.relieveLostHosts,

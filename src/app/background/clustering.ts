@@ -22,7 +22,7 @@ import type { Engine } from '../../docker/engine.js';
 import { createEngineSwarm } from '../../docker/swarm.js';
 import { hostPort } from '../../lib/addresses.js';
 import type { HostLink } from '../../cluster/link/host-link.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../../cluster/state/keys.js';
@@ -46,7 +46,7 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   readonly link: HostLink;
   readonly liveness: Liveness;
   readonly roles: RoleContainers;
-  readonly store: Pick<Store, 'delete'>;
+  readonly pools: Pools;
   readonly service: Pick<StartingService, 'pause'>;
   readonly restart: (why: string) => void;
 }
@@ -112,7 +112,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
     node: identity.node,
     state,
     paths,
-    store: parts.store,
+    pools: parts.pools,
     roles,
     restart,
   });

@@ -161,7 +161,7 @@ export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
 /** The part of a volume's record that is about its time in the trash. */
 export type DeletionMark = z.infer<typeof deletion>;
 
-/** What the controller of a volume has last seen of its snapshots. Only for showing: its store is the truth. */
+/** What the controller of a volume has last seen of its snapshots. Only for showing: its pool is the truth. */
 const snapshotSummary = z.object({
   count: z.int().positive(),
   /** Name of the one that was taken last, and its time (RFC 3339). */

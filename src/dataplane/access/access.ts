@@ -14,7 +14,7 @@ import { readAttribute } from '../sysfs.js';
 
 /**
  * A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one. A `shared` device reaches
- * a shared pool, without a target (shared-pools.ts).
+ * a shared pool, without a target (shared-access.ts).
  */
 export type AccessKind = 'direct' | 'iscsi' | 'shared';
 

@@ -1,16 +1,14 @@
 /**
- * The part of a store's contract about space that is free on a disk, but already promised.
+ * The part of a pool's contract about space that is free on a disk, but already promised.
  *
  * To overwrite a block that a replica shares with a snapshot or a clone takes a new block. No balloon can prevent that write, and if
  * it fails, the file system of the volume breaks. So each shared block of a replica is a claim on the free space of its pool, whether
- * the volume is mounted or not. `Store.diskOf` leaves all claims out of `freeBytes`.
+ * the volume is mounted or not. `Pool.disk` leaves all claims out of `freeBytes`.
  */
 import type { ReplicaKey } from './replica.js';
 
-/** Counts the claims on the pools of one store. The counts are in memory, and may be too high until the next `recount`. */
+/** The counts are in memory, and may be too high until the next `Pool.recountClaims`. */
 export interface Claims {
-  /** Counts again what the replicas of a pool share. Skips those that shared nothing the last time. Never rejects. */
-  recount(pool: string): Promise<void>;
   /**
    * Counts the blocks of one replica, and with them its claim.
    * @throws `unavailable` if its data cannot be read

@@ -3,13 +3,13 @@
  * volume is, even if the records are older than its move. Each adapter passes test/contract/move-marks-contract.ts.
  *
  * INVARIANTS
- * - A marked replica has no data for the rest of `Store`, so nothing can serve, mount or change it.
+ * - A marked replica has no data for the rest of `Pool`, so nothing can serve, mount or change it.
  * - Each change survives a power failure when its method resolves. A mark needs no space, because full pools are a reason to move.
  */
 import { AppError } from '../../errors.js';
-import type { PoolScope, Replica, ReplicaKey } from './replica.js';
+import type { Replica, ReplicaKey } from './replica.js';
 
-/** Marks the replicas that have left the pools of one kind, and those that have arrived. */
+/** Marks the replicas that have left a pool, and those that have arrived. */
 export interface MoveMarks {
   /** Marks a replica as moved, in one atomic step. Nobody may have it open. Does nothing if it is marked already. */
   mark(replica: ReplicaKey, successor: Successor): Promise<void>;
@@ -18,8 +18,6 @@ export interface MoveMarks {
    * @throws `unavailable` if the pool cannot be read
    */
   find(replica: ReplicaKey): Promise<MovedReplica | null>;
-  /** Lists the marked replicas of all pools that answer. */
-  list(scope?: PoolScope): Promise<MovedReplica[]>;
   /** Makes a marked replica usable again, with at least the generation of `replica`. Does nothing without a mark. */
   unmark(replica: Replica): Promise<void>;
   /** Deletes a marked replica with its snapshots. Never deletes one without a mark. */

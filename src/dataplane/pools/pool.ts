@@ -1,38 +1,88 @@
 /**
- * The contract of a kind of pool. A store keeps the data of volumes; `Access` turns that data into a block device. Each adapter
- * passes test/contract/pool-contract.ts.
+ * The contract of a pool. A pool keeps the data of volumes; `Access` turns that data into a block device. Each
+ * kind of pool passes test/contract/pool-contract.ts.
  *
  * INVARIANTS
  * - Only `create` makes data. If the data of a replica is missing, all other methods report that: an empty disk would hide the loss.
  * - Each method can be repeated, also after a crash in the middle of it.
- * - Each deliberate change of the data raises its generation, first in the store and then in the records. So a store may be ahead
+ * - Each deliberate change of the data raises its generation, first in the pool and then in the records. So a pool may be ahead
  *   of the records, after a crash or a restore of older records, and that is no error. Data that is behind them is an old copy.
  * - No method waits for ever. If the disk of a pool does not answer, the method rejects with `unavailable`.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Claims } from './claims.js';
-import type { MoveMarks } from './move-marks.js';
+import type { MovedReplica, MoveMarks } from './move-marks.js';
 import type { PoolDisk } from './pool-space.js';
-import type { PoolScope, Replica, ReplicaKey } from './replica.js';
-import type { Snapshots } from './snapshots.js';
+import type { Replica, ReplicaKey } from './replica.js';
+import type { SnapshotCost, Snapshots } from './snapshots.js';
 import type { Transfers } from './transfers.js';
 
-export type { PoolScope, Replica, ReplicaKey };
+export type { Replica, ReplicaKey };
 
-/** Keeps the data of volumes in the pools of one kind. */
-export interface Store {
-  /** The space that shared blocks need when they are overwritten. */
+/** One pool, as this host reaches it. Each replica that a method gets must be of this pool. */
+export interface Pool {
+  readonly name: string;
+  /**
+   * True: its data belongs to one host. Only that host changes it, and others reach it through a target.
+   * False for a shared pool: any host may restore or purge its data, and attaches it after a fence.
+   */
+  readonly hasHost: boolean;
+  /** Each call crosses the network, so it is slow and may get no answer. Routine work must not wait for it. */
+  readonly isRemote: boolean;
+
+  /**
+   * Measures its disk.
+   * @throws if the pool cannot be read
+   */
+  disk(): Promise<PoolDisk>;
+  /**
+   * Checks that a pool in which replicas were created is still there, and is not the empty mountpoint of its disk.
+   * @throws LostDataError if it has none of its data; `unavailable` if it is missing
+   */
+  requireData(): Promise<void>;
+  /**
+   * Checks that the pool has its disk. Unlike `requireData`, it accepts a pool whose last data was deleted.
+   * @throws `unavailable` if the pool is missing, has the disk of another pool, or had a disk of its own that is not mounted
+   */
+  requireDisk(): Promise<void>;
+  /**
+   * Checks that the pool can take more data.
+   * @throws `no_space` if it is full; `unavailable` if it is missing
+   */
+  requireSpace(): Promise<void>;
+  /**
+   * Checks from memory that this kind of pool can store such a replica.
+   * @throws `invalid_argument`
+   */
+  rejectUnsupported(replica: Pick<Replica, 'isThick'>): void;
+  /**
+   * True if a snapshot shares its blocks with the replica, so that it is instant and takes no space at first.
+   * @throws `unavailable` if the pool cannot be read
+   */
+  sharesBlocks(): Promise<boolean>;
+  /** Like `Snapshots.estimate`, for this much data that is about to come into the pool. */
+  estimateSnapshot(dataBytes: number): Promise<SnapshotCost>;
+  /** Counts again what its replicas share (claims.ts). Skips those that shared nothing the last time. Never rejects. */
+  recountClaims(): Promise<void>;
+
+  // A pool that does not answer may reject these four calls, or list nothing. So an empty list proves nothing.
+  /** Lists the data, with or without a record. Leaves out the trash. */
+  list(): Promise<StoredReplica[]>;
+  /** The oldest comes first. */
+  listTrash(): Promise<TrashedReplica[]>;
+  /** Lists the replicas that a move has marked (move-marks.ts). */
+  listMoved(): Promise<MovedReplica[]>;
+  /** Lists what the pool has received and not adopted (transfers.ts). */
+  listIncoming(): Promise<ReplicaKey[]>;
+
   readonly claims: Claims;
-  /** The snapshots of the replicas. */
   readonly snapshots: Snapshots;
-  /** The way of a replica into another pool. */
   readonly transfers: Transfers;
-  /** Which replicas have left their pools, and which have arrived. */
   readonly moveMarks: MoveMarks;
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
-   * @returns what `format` has returned, or false if this kind of store cannot call it
+   * @returns what `format` has returned, or false if this kind of pool cannot call it
    * @throws `no_space`; `unavailable` if the pool cannot be used; `invalid_argument` if it cannot store a replica of that size
    */
   create(ctx: Ctx, replica: Replica, format: Format): Promise<boolean>;
@@ -67,7 +117,7 @@ export interface Store {
   readHead(replica: ReplicaKey): Promise<Buffer>;
   /**
    * Deletes the data and its snapshots for good, also from the trash, and what the pool has received of the volume. Missing data counts
-   * as deleted, so call `requirePool` first.
+   * as deleted, so call `requireData` first.
    */
   delete(replica: ReplicaKey): Promise<void>;
   /**
@@ -83,37 +133,13 @@ export interface Store {
   restore(replica: ReplicaKey): Promise<void>;
   /** Deletes the data for good if it is in the trash, and only then. The pool may get the space back a little later. */
   purge(replica: ReplicaKey): Promise<void>;
-  /** Waits until a disk counts the space of purged data as free, but only briefly: other programs may take it meanwhile. */
-  awaitRelease(ctx: Ctx, pool: string, release: Release): Promise<void>;
+  /** Waits until the disk counts the space of purged data as free, but only briefly: other programs may take it meanwhile. */
+  awaitRelease(ctx: Ctx, release: Release): Promise<void>;
   /**
    * Returns null if the replica is not in the trash.
    * @throws `unavailable` if the pool cannot be read
    */
   findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
-  /** Lists the trash of all pools that answer, the oldest first. */
-  listTrash(scope?: PoolScope): Promise<TrashedReplica[]>;
-  /** Lists the data in all pools that answer, with or without a record. Leaves out the trash. */
-  list(scope?: PoolScope): Promise<StoredReplica[]>;
-  /**
-   * Measures the disk of a pool.
-   * @throws if the pool cannot be read
-   */
-  diskOf(pool: string): Promise<PoolDisk>;
-  /**
-   * Checks that a pool in which replicas were created is still there, and is not the empty mountpoint of its disk.
-   * @throws LostDataError if it has none of its data; `unavailable` if it is missing
-   */
-  requirePool(pool: string): Promise<void>;
-  /**
-   * Checks that a pool has its disk. Unlike `requirePool`, it accepts a pool whose last data was deleted.
-   * @throws `unavailable` if the pool is missing, has the disk of another pool, or had a disk of its own that is not mounted
-   */
-  requireDisk(pool: string): Promise<void>;
-  /**
-   * Checks that a pool can take more data.
-   * @throws `no_space` if it is full; `unavailable` if it is missing
-   */
-  requireSpace(pool: string): Promise<void>;
 }
 
 /** Makes a file system in the blank file at this path of the plugin. Returns false if it has left the file blank. */
@@ -127,7 +153,7 @@ export interface ReplicaUsage {
   readonly idleBytes: number;
 }
 
-/** A replica whose data a store has found in a pool. */
+/** A replica whose data is in a pool. */
 export interface StoredReplica extends ReplicaKey {
   /** Where a user finds the data, for example a directory of the host. */
   readonly location: string;

@@ -1,9 +1,6 @@
-/** What the contracts of a store (pool.ts, snapshots.ts) say about the data of a volume. */
+/** What the contracts of a pool (pool.ts, snapshots.ts) say about the data of a volume. */
 
-/** Which pools a list covers. `host` leaves out the shared ones, so that work on a pool of this host never waits for them. */
-export type PoolScope = 'all' | 'host';
-
-/** Says where the data of a volume is in a store. */
+/** Says where the data of a volume is. */
 export interface ReplicaKey {
   readonly pool: string;
   readonly volumeId: string;

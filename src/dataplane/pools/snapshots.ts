@@ -1,10 +1,10 @@
 /**
- * The contract for the snapshots of a kind of pool. The store is the only place that knows them: there is no record for each in shared
+ * The contract for the snapshots of a pool. The pool is the only place that knows them: there is no record for each in shared
  * state. Each adapter passes test/contract/snapshots-contract.ts.
  *
  * INVARIANTS
  * - A snapshot is listed only when it is complete and on the disk. It never changes afterwards.
- * - Snapshots follow their replica: they stay while it is in the trash, and `Store.delete` and `Store.purge` delete them.
+ * - Snapshots follow their replica: they stay while it is in the trash, and `Pool.delete` and `Pool.purge` delete them.
  * - A method that fails, or whose context is canceled, gives back the space that it has taken.
  * - A thick replica shares no blocks with its snapshots, clones or origin, except from `capture` to the end of `commit` or of a private copy.
  * - A copy stops with `no_space` before it takes the reserve of the pool.
@@ -15,24 +15,22 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Replica, ReplicaKey } from './replica.js';
 
-/** Keeps points in time of the replicas in the pools of one kind. */
+/** Keeps points in time of the replicas of a pool. */
 export interface Snapshots {
   /**
-   * True if a snapshot in this pool shares its blocks with the replica, so that it is instant and takes no space at first.
-   * @throws `unavailable` if the pool cannot be read
+   * True if a rollback overwrites the live data. Then it can neither be built beforehand nor exchange the data, and
+   * nothing claims the space that it takes.
    */
-  sharesBlocks(pool: string): Promise<boolean>;
+  readonly rollsBackInPlace: boolean;
   /**
    * Predicts what a snapshot of the replica costs now. Writes that are still in the cache of a mounted volume do not count.
-   * @throws what `Store.verify` throws
+   * @throws what `Pool.verify` throws
    */
   estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
-  /** Like `estimate`, for this much data that is about to come into a pool. */
-  estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost>;
   /**
    * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that needs that. The capture
    * stays invisible until `commit`, and replaces an earlier one of the same name. A restart of the plugin discards it.
-   * @throws what `Store.verify` throws; `no_space`
+   * @throws what `Pool.verify` throws; `no_space`
    */
   capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
   /**
@@ -76,9 +74,11 @@ export interface Snapshots {
   prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
   /**
    * Destroys the present data, to make room for a rollback that need not keep it. Its snapshots stay.
+   * A shared pool must lack this: a host that is suspended before the call could destroy what others have written
+   * by the time it wakes.
    * @throws `in_use` while a device or a target has the data open
    */
-  wipe(ctx: Ctx, replica: Replica): Promise<void>;
+  wipe?(ctx: Ctx, replica: Replica): Promise<void>;
   /** Deletes what `prepareRollBack` has built, if it is still there. */
   discardRollBack(replica: ReplicaKey): Promise<void>;
   /**

@@ -5,8 +5,8 @@
  *
  * INVARIANTS
  * - A transfer never changes its source.
- * - What a pool has received is invisible to the rest of `Store` until `adopt`. It survives crashes, and stays until `adopt`,
- *   `discard` or `Store.delete`.
+ * - What a pool has received is invisible to the rest of `Pool` until `adopt`. It survives crashes, and stays until `adopt`,
+ *   `discard` or `Pool.delete`.
  * - When a pass resolves, the disk has all data, and the data was read back from there.
  * - A pass stops with `no_space` before it takes the reserve of the pool.
  * - A pass may take any time while it makes progress. It ends with its context, or with `unavailable` if a disk stops answering.
@@ -15,20 +15,20 @@ import type { Duplex } from 'node:stream';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { ClaimedBytes } from './claims.js';
-import type { PoolScope, Replica, ReplicaKey } from './replica.js';
+import type { Replica, ReplicaKey } from './replica.js';
 import type { Progress, Snapshot } from './snapshots.js';
 
-/** Sends replicas from the pools of one kind, and receives replicas into them. */
+/** Sends the replicas of a pool, and receives replicas into it. */
 export interface Transfers {
   /**
    * Describes what a pass has to copy now.
-   * @throws what `Store.verify` throws; `conflict` if the replica has data that would not travel
+   * @throws what `Pool.verify` throws; `conflict` if the replica has data that would not travel
    */
   offer(ctx: Ctx, replica: Replica): Promise<Offer>;
   /**
-   * Opens the connection on which a receiver gets one part of an offer. Only the store of the receiver understands its bytes. It ends
+   * Opens the connection on which a receiver gets one part of an offer. Only the receiving pool understands its bytes. It ends
    * with the context.
-   * @throws what `Store.verify` throws; `not_found` if the snapshot is missing; for the live data in the last pass, `in_use` while a
+   * @throws what `Pool.verify` throws; `not_found` if the snapshot is missing; for the live data in the last pass, `in_use` while a
    * device or a target has it open (see `Targets.release`), and `conflict` if it has changed its size or generation since the offer
    */
   send(ctx: Ctx, replica: Replica, part: Part): Promise<Duplex>;
@@ -50,14 +50,12 @@ export interface Transfers {
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void>;
   /** Deletes what the pool has received, if anything. Never deletes what `adopt` has made visible. End the pass first. */
   discard(destination: ReplicaKey): Promise<void>;
-  /** Lists what the pools have received and not adopted. Skips pools that do not answer. */
-  list(scope?: PoolScope): Promise<ReplicaKey[]>;
 }
 
 /** The replica that a transfer is to make. */
 export type Destination = Pick<Replica, 'pool' | 'volumeId' | 'isThick'>;
 
-/** A replica as its store has found it. */
+/** A replica as its pool has found it. */
 export interface Offer {
   readonly sizeBytes: number;
   readonly generation: number;
@@ -80,7 +78,7 @@ export interface Part {
 /** What `receive` is to do. */
 export interface Pass {
   readonly offer: Offer;
-  /** Calls `send` of the store with the data. */
+  /** Calls `send` of the pool with the data. */
   readonly connect: (ctx: Ctx, part: Part) => Promise<Duplex>;
   /**
    * False: the source may have a writer, so the received data may be inconsistent. True: the source must have none, and the

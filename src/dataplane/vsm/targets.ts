@@ -30,7 +30,7 @@ export interface TargetSpec extends Replica {
   readonly isLocal: boolean;
 }
 
-/** The targets of this host. Each serves one replica of the file store to the initiator of its attachment. */
+/** The targets of this host. Each serves one replica of a file pool to the initiator of its attachment. */
 export interface Targets {
   /** Looks at the target of a replica. Works without the engine. */
   observe(ctx: Ctx, replica: ReplicaKey): Promise<TargetObservation>;
@@ -46,7 +46,7 @@ export interface Targets {
   canRecreate(observed: TargetObservation): CanRecreate;
   /**
    * Starts or changes the target so that it serves exactly this spec.
-   * @throws PortTakenError; what `Store.verify` throws if the initiator is new: then the target admits nobody
+   * @throws PortTakenError; what `Pool.verify` throws if the initiator is new: then the target admits nobody
    */
   ensure(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /** For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no target runs. */

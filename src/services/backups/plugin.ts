@@ -20,7 +20,7 @@ import { buildBackupWatch } from './watch/build.js';
 export const plugin: ServicePlugin<BackupsHealth> = {
   metrics: [backupMetrics],
   start(ctx, core, apiOf) {
-    const { cache, config, duplicate, events, jobs, link, node, operations, paths, records, state, store } =
+    const { cache, config, duplicate, events, jobs, link, node, operations, paths, pools, records, state } =
       core;
     const { populator, privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
     const repositories = createRepositories(state, cache);
@@ -52,7 +52,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       records,
       operations,
       events,
-      store,
+      pools,
       populator,
       repositories,
       restic,
@@ -71,7 +71,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       link,
       operations,
       paths,
-      store,
+      pools,
       jobs,
       engine: core.engine,
       restic,
@@ -91,8 +91,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       records,
       link,
       operations,
-      store,
-      isSharedPool: core.isSharedPool,
+      pools,
       defaults: core.defaults,
       trash: core.trash,
       service: core.volumes,

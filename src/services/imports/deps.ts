@@ -8,7 +8,7 @@ import type { Directories } from './directories.js';
 /** The parts that all files of this folder use. */
 export interface ImportDeps extends Pick<
   VolumeDeps,
-  'node' | 'records' | 'defaults' | 'paths' | 'store' | 'trash'
+  'node' | 'records' | 'defaults' | 'paths' | 'pools' | 'trash'
 > {
   readonly engine: DockerClient;
   readonly populator: Populator;

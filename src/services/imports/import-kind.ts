@@ -21,6 +21,7 @@ import type { OperationKind, RunningOperation } from '../../operations/operation
 import type { Population } from '../snapshots/populating/populator.js';
 import { rejectUnlessRoom } from '../snapshots/populating/space.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
+import { poolOf } from '../../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
 import type { Copying, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
@@ -116,7 +117,7 @@ class Import {
     await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
     for (const { name, bytes } of needs) {
       const volume = await this.#deps.records.fetch(ctx, name);
-      if (volume !== null) await checkScheduleOfNewVolume(this.#deps.store.snapshots, volume, bytes);
+      if (volume !== null) await checkScheduleOfNewVolume(poolOf(this.#deps.pools, volume), volume, bytes);
     }
   }
 

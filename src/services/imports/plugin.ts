@@ -14,7 +14,7 @@ export const plugin: ServicePlugin<null> = {
       paths: core.paths,
       engine: core.engine,
       populator: apiOf(snapshotsPlugin).populator,
-      store: core.store,
+      pools: core.pools,
       trash: core.trash,
       directoriesOf: (operation) => new JobDirectories(core.jobs, operation),
     });

@@ -1,6 +1,5 @@
 /** Begins a move: chooses its destination, and finds most reasons for a failure before it records an operation. */
 import type { Ctx } from '../../context.js';
-import { rejectThick } from '../../dataplane/pools/ceph/rbd-pools.js';
 import { AppError } from '../../errors.js';
 import { anywhere } from '../../lib/placement.js';
 import { quote } from '../../lib/text.js';
@@ -66,7 +65,7 @@ async function chooseWay(
   requested: RequestedPlace,
 ): Promise<Way | null> {
   const { node: host, pool: present } = activeReplica(volume);
-  if (host === null || deps.isSharedPool(requested.pool ?? present))
+  if (host === null || !deps.pools.of(requested.pool ?? present).hasHost)
     return chooseSharedWay(ctx, deps, volume, requested);
   const from = { node: host, pool: present };
   const { node, pool } = completePlace(requested, from);
@@ -97,8 +96,9 @@ async function chooseSharedWay(
     const text = `volume ${name} is in pool ${present}, which all hosts share: it needs no move. To take it out of that pool, name another one with --pool`;
     throw new AppError('invalid_argument', text);
   }
-  const isEntering = deps.isSharedPool(pool);
-  if (isEntering) rejectThick({ ...replicaOf(volume), pool });
+  const destination = deps.pools.of(pool);
+  destination.rejectUnsupported(replicaOf(volume));
+  const isEntering = !destination.hasHost;
   const node = isEntering
     ? (storingNode(volume) ?? deps.node)
     : await chooseHost(ctx, deps, volume, {
@@ -116,8 +116,8 @@ async function chooseSharedWay(
   return way;
 }
 
-function rejectHostOfSharedPool({ isSharedPool }: MoveKindDeps, { node, pool }: RequestedPlace): void {
-  if (node === undefined || pool === undefined || !isSharedPool(pool)) return;
+function rejectHostOfSharedPool({ pools }: MoveKindDeps, { node, pool }: RequestedPlace): void {
+  if (node === undefined || pool === undefined || pools.of(pool).hasHost) return;
   throw new AppError(
     'invalid_argument',
     `all hosts share pool ${pool}, so no host stores its volumes: leave the host out`,

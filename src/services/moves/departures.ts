@@ -90,15 +90,16 @@ export class Departures {
 
   /** Marks the data here as moved, and then makes the new replica the active one. */
   async switchOver(ctx: Ctx, departure: Departure): Promise<void> {
-    const { records, store, work } = this.#deps;
+    const { pools, records, work } = this.#deps;
     const volume = await this.read(ctx, departure);
     if (volume === null) return;
     const replica = replicaOf(volume);
+    const { moveMarks } = pools.of(replica.pool);
     if (!records.isOfCluster(departure.to.node)) {
-      await work.locks.run(ctx, volume.name, () => store.moveMarks.unmark(replica));
+      await work.locks.run(ctx, volume.name, () => moveMarks.unmark(replica));
       throw this.#removedHostError(departure);
     }
-    if ((await store.moveMarks.find(replica)) === null) await this.copyLast(ctx, departure);
+    if ((await moveMarks.find(replica)) === null) await this.copyLast(ctx, departure);
     await work.locks.run(ctx, volume.name, async () => {
       const generation = await this.#mark(ctx, departure, volume);
       await failPoint('before move record');
@@ -155,10 +156,10 @@ export class Departures {
 
   /** @throws `conflict` if only the user or another host can bring the data back, because a retry would wait for ever */
   async #requireData(volume: VolumeRecord): Promise<void> {
-    const { store } = this.#deps;
     const replica = replicaOf(volume);
-    await store.verify(replica).catch(async (cause: unknown) => {
-      if (!(cause instanceof LostDataError) && (await store.sizeOf(replica)) !== null) throw cause;
+    const pool = this.#deps.pools.of(replica.pool);
+    await pool.verify(replica).catch(async (cause: unknown) => {
+      if (!(cause instanceof LostDataError) && (await pool.sizeOf(replica)) !== null) throw cause;
       const text = `cannot move volume ${volume.name}: ${AppError.from(cause).message}`;
       throw new AppError('conflict', text, { cause });
     });
@@ -166,18 +167,19 @@ export class Departures {
 
   /** Returns the generation of the new replica. */
   async #mark(ctx: Ctx, { operation, from, to }: Departure, volume: VolumeRecord): Promise<number> {
-    const { store, targets } = this.#deps;
+    const { pools, targets } = this.#deps;
     const replica = replicaOf(volume);
-    const marked = await store.moveMarks.find(replica);
+    const { moveMarks } = pools.of(replica.pool);
+    const marked = await moveMarks.find(replica);
     if (marked !== null) {
       // The mark of an interrupted attempt may not be on the disk yet.
-      await store.moveMarks.mark(replica, marked.successor);
+      await moveMarks.mark(replica, marked.successor);
       return marked.successor.generation;
     }
     const generation = this.#complete.get(operation);
     if (generation === undefined) throw new AppError('unavailable', 'the move has to repeat its last pass');
     if (from.isShared !== true) await targets.remove(withDeadline(ctx, TARGET_MS), volume.id, replica.pool);
-    await store.moveMarks.mark(replica, { node: to.node, pool: to.pool, generation });
+    await moveMarks.mark(replica, { node: to.node, pool: to.pool, generation });
     this.forget(operation);
     return generation;
   }

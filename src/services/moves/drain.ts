@@ -8,7 +8,7 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
 import { few } from '../../lib/text.js';
@@ -20,7 +20,7 @@ import type { State } from '../../cluster/state/state.js';
 import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
 import { dependsOn } from '../../volumes/records/moving.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import { isStoredOn, replicaOf } from '../../volumes/records/volume.js';
+import { isStoredOn, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { describeStall, follow, unlessOver } from './following.js';
 import { MOVE, type Moves } from './moves.js';
 
@@ -34,7 +34,7 @@ export interface DrainDeps {
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly failoverAfterMs: number;
   readonly inventory: Pick<Inventory, 'read'>;
-  readonly store: Pick<Store, 'allocatedBytes'>;
+  readonly pools: Pools;
   readonly moves: Moves;
 }
 
@@ -152,7 +152,10 @@ class Emptying {
   /** @throws `conflict` if volumes are left, or if a move has failed after its volume had left */
   async run(ctx: Ctx): Promise<void> {
     for (const volume of await this.#stored(ctx))
-      this.#bytes.set(volume.id, (await this.#deps.store.allocatedBytes(replicaOf(volume))) ?? 0);
+      this.#bytes.set(
+        volume.id,
+        (await poolOf(this.#deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? 0,
+      );
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const stored = await this.#stored(ctx);
       for (const volume of stored.filter(({ id }) => this.#obstacles.get(id)?.isRefusal !== false))

@@ -16,7 +16,7 @@ export const plugin: ServicePlugin<Moves> = {
       liveness: core.liveness,
       failoverAfterMs: core.failoverAfterMs,
       inventory: core.inventory,
-      store: core.store,
+      pools: core.pools,
       moves,
     });
     void core.cache.synced.then(() => moves.remains.tidy(ctx)).catch(() => undefined);

@@ -38,13 +38,13 @@ export const passRoute: RequestRoute<PassRequest, number> = {
 export function servePasses(ctx: Ctx, deps: MoveDeps, remains: MoveRemains): void {
   deps.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
     // The pool may still have the old data of an earlier move.
-    await remains.settle(caller, input.volume, deps.isSharedPool(input.pool) ? input.pool : undefined);
+    await remains.settle(caller, input.volume, deps.pools.of(input.pool).hasHost ? undefined : input.pool);
     return remains.duringPass(caller, input.volume.id, () => receive(caller, deps, input, reportProgress));
   });
 }
 
 async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress: Progress): Promise<number> {
-  const { node, records, store, targets } = deps;
+  const { node, pools, records, targets } = deps;
   const { operation, pool, isLast } = request;
   const { name } = request.volume;
   const volume = await records.fetch(ctx, name);
@@ -52,15 +52,16 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
   if (volume?.reservation?.operation !== operation || isAwaited !== true)
     throw new AppError('conflict', `the move no longer has volume ${name}: repeat the command`);
   rejectIfTooManyVolumes(deps, withCutoverReplica(volume, ownPlace(deps, pool), 1), 'moved');
-  if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
-  if ((await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
+  const destination = pools.of(pool);
+  if (records.isPoolUsed(node, pool)) await destination.requireData();
+  if ((await destination.moveMarks.find({ pool, volumeId: volume.id })) !== null)
     throw new AppError(
       'conflict',
       `pool ${pool} still has old data of the volume: see "docker openebs status"`,
     );
   await targets.startKeeper(ctx);
   const from = storingNode(volume) ?? node;
-  const checkOffer = ({ dataBytes }: Offer) => checkScheduleOfMove(store.snapshots, volume, pool, dataBytes);
+  const checkOffer = ({ dataBytes }: Offer) => checkScheduleOfMove(destination, volume, dataBytes);
   const pull = { volume: name, from, source: replicaOf(volume), pool, isLast, progress, checkOffer };
   return (await pullReplica(ctx, deps, pull)).generation;
 }

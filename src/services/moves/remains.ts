@@ -14,7 +14,8 @@ import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { MovedReplica } from '../../dataplane/pools/move-marks.js';
-import type { PoolScope, ReplicaKey } from '../../dataplane/pools/replica.js';
+import type { ReplicaKey } from '../../dataplane/pools/replica.js';
+import { type PoolScope, scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
@@ -95,25 +96,25 @@ export class MoveRemains {
    * @throws the first failure, after it has tried all volumes
    */
   async tidy(ctx: Ctx): Promise<void> {
-    const { isSharedPool, node, records, store } = this.#deps;
+    const { node, pools, records } = this.#deps;
     if (!this.#mayAct()) return;
     const [stored, marked, received] = await Promise.all([
-      store.list(),
-      store.moveMarks.list(),
-      store.transfers.list(),
+      pools.collect('all', (pool) => pool.list()),
+      pools.collect('all', (pool) => pool.listMoved()),
+      pools.collect('all', (pool) => pool.listIncoming()),
     ]);
     const left = Map.groupBy([...marked, ...received], ({ volumeId }) => volumeId);
-    const pools = Map.groupBy(stored, ({ volumeId }) => volumeId);
+    const places = Map.groupBy(stored, ({ volumeId }) => volumeId);
     for (const { pool, volumeId } of [...stored, ...marked, ...received])
-      if (!isSharedPool(pool)) this.#seen.add(volumeId);
+      if (!pools.of(pool).isRemote) this.#seen.add(volumeId);
     const settle = async (volume: VolumeRecord) => {
-      const inactive = (pools.get(volume.id) ?? []).filter(
+      const inactive = (places.get(volume.id) ?? []).filter(
         ({ pool }) => !isAt(activeReplica(volume), { node, pool }),
       );
       const unsettled = [...(left.get(volume.id) ?? []), ...inactive, ...this.#formerReplicas(volume)]
-        .map(({ pool }) => pool)
-        .filter((pool) => !isSharedPool(pool) || this.#isResponsible(volume));
-      if (unsettled.length > 0) await this.settle(ctx, volume, unsettled.find(isSharedPool));
+        .map(({ pool }) => pools.of(pool))
+        .filter((pool) => pool.hasHost || this.#isResponsible(volume));
+      if (unsettled.length > 0) await this.settle(ctx, volume, unsettled.find((pool) => !pool.hasHost)?.name);
     };
     const results = await Promise.allSettled([
       ...records.volumes().map(settle),
@@ -127,11 +128,11 @@ export class MoveRemains {
    * @param pool must answer. If it is a shared one, the shared pools count too
    */
   async settle(ctx: Ctx, { id, name }: VolumeKey, pool?: string): Promise<void> {
-    const { isSharedPool, node, records, store, work } = this.#deps;
-    const scope = pool !== undefined && isSharedPool(pool) ? 'all' : 'host';
+    const { node, pools, records, work } = this.#deps;
+    const scope = pool === undefined ? 'host' : scopeOf(pools.of(pool));
     rejectIfDuplicateNode(this.#deps, name);
     // Before the lock, because mounts of the volume must not wait for a pool that is down.
-    if (pool !== undefined) await store.requireDisk(pool);
+    if (pool !== undefined) await pools.of(pool).requireDisk();
     await work.locks.run(ctx, name, async () => {
       const found = await records.fetch(ctx, name);
       if (found?.id !== id) return;
@@ -147,12 +148,12 @@ export class MoveRemains {
 
   /** Returns true if marked data has become the volume again. */
   async #settleData(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<boolean> {
-    const { moveMarks, transfers } = this.#deps.store;
+    const { pools } = this.#deps;
     const isOwn = ({ volumeId }: ReplicaKey) => volumeId === volume.id;
-    for (const received of (await transfers.list(scope)).filter(isOwn))
+    for (const received of (await pools.collect(scope, (pool) => pool.listIncoming())).filter(isOwn))
       if (!this.#isAwaited(volume, received)) await this.#discard(ctx, received);
     let hasReturned = false;
-    for (const moved of (await moveMarks.list(scope)).filter(isOwn))
+    for (const moved of (await pools.collect(scope, (pool) => pool.listMoved())).filter(isOwn))
       if (await this.#settleMarked(ctx, volume, moved)) hasReturned = true;
     return hasReturned;
   }
@@ -181,7 +182,9 @@ export class MoveRemains {
   }
 
   #discard({ signal }: Ctx, received: ReplicaKey): Promise<void> {
-    return this.#passes.run(received.volumeId, signal, () => this.#deps.store.transfers.discard(received));
+    return this.#passes.run(received.volumeId, signal, () =>
+      this.#deps.pools.of(received.pool).transfers.discard(received),
+    );
   }
 
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
@@ -211,11 +214,11 @@ export class MoveRemains {
 
   /** If the host of the volume is lost, or its disk, the marked data is the last copy. */
   async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
-    const { records, snapshotSpace, store } = this.#deps;
+    const { pools, records, snapshotSpace } = this.#deps;
     const { generation, node } = activeReplica(volume);
     if (generation < moved.successor.generation || !this.#isAlive(node)) return;
     if ((await records.reportedProblem(ctx, volume))?.isLost === true) return;
-    await store.moveMarks.delete(moved);
+    await pools.of(moved.pool).moveMarks.delete(moved);
     snapshotSpace.released(moved.pool);
     ctx.log.info(
       { volume: volume.name, pool: moved.pool },
@@ -232,12 +235,13 @@ export class MoveRemains {
     volume: VolumeRecord,
     { successor, pool }: MovedReplica,
   ): Promise<boolean> {
-    const { isSharedPool, link, node, records, store } = this.#deps;
+    const { link, node, pools, records } = this.#deps;
     const { id, name } = volume;
-    if (successor.node === node) await store.requireDisk(successor.pool);
-    // A list leaves out a shared pool that is slow, so only this question proves that the volume has not arrived there.
-    if (isSharedPool(successor.pool)) {
-      const cutover = await store.moveMarks.readCutover({ pool: successor.pool, volumeId: id });
+    const destination = pools.of(successor.pool);
+    if (successor.node === node) await destination.requireDisk();
+    // A list leaves out a remote pool that is slow, so only this question proves that the volume has not arrived there.
+    if (destination.isRemote) {
+      const cutover = await destination.moveMarks.readCutover({ pool: successor.pool, volumeId: id });
       if (cutover !== null && cutover.generation >= successor.generation) return false;
     }
     const others = [...new Set([successor.node, ...records.nodes()])].filter((other) => other !== node);
@@ -250,7 +254,7 @@ export class MoveRemains {
     await Promise.all(others.map(ask));
     const now = await records.fetch(ctx, name);
     if (now?.id !== id || !isAt(activeReplica(now), { node, pool })) return false;
-    await store.moveMarks.unmark(replicaOf(now));
+    await pools.of(pool).moveMarks.unmark(replicaOf(now));
     ctx.log.warn({ volume: name }, 'the volume stays on this host: no other one has accepted it');
     return true;
   }
@@ -277,10 +281,13 @@ export class MoveRemains {
   }
 
   async #forgetDeleted(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<void> {
-    const { node, records, store } = this.#deps;
+    const { node, pools, records } = this.#deps;
     for (const { pool } of this.#formerReplicas(volume, scope)) {
-      await store.requireDisk(pool);
-      if (isInCutover(volume) || (await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
+      await pools.of(pool).requireDisk();
+      if (
+        isInCutover(volume) ||
+        (await pools.of(pool).moveMarks.find({ pool, volumeId: volume.id })) !== null
+      )
         continue;
       await records.change(ctx, volume, (now) =>
         withoutReplicas(now, (one) => one.state === 'deleting' && isAt(one, { node, pool })),

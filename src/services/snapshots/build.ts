@@ -17,7 +17,7 @@ import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './route
 import { checkNewSchedule } from './schedule-limits.js';
 import { RETRY_PAUSES_MS, retryAttempts, snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
-import { serveStore } from './storing-host.js';
+import { serveController } from './storing-host.js';
 import { Summaries } from './summaries.js';
 import { servePauses } from './using-host.js';
 
@@ -44,7 +44,7 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
   const kind = snapshotKind(parts, parts.retryPausesMs);
   summaries.follow(life);
   servePauses(life, parts.link, parts);
-  const read = serveStore(life, parts.link, { ...parts, summaries });
+  const read = serveController(life, parts.link, { ...parts, summaries });
   const service: SnapshotService = {
     estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
     checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
@@ -82,7 +82,7 @@ async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<
   let cost = await measure();
   if (user === undefined) return { ...cost, holdMs: 0 };
   if (!cost.isInstant) {
-    // The store does not see what is still in the cache of the file system.
+    // The pool does not see what is still in the cache of the file system.
     await deps.link.request(ctx, user, flushRoute, keyOf(volume));
     cost = await measure();
   }

@@ -23,7 +23,7 @@ import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { mustFileSystemGrow, withGrownReplica, withReplacedData } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-import { activeReplica, replicaOf } from '../../volumes/records/volume.js';
+import { activeReplica, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { CLONE_OPERATION, splitOrigin } from '../../volumes/requests/cloning.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import { checkScheduleOfNewVolume } from './schedule-limits.js';
@@ -33,7 +33,7 @@ import type { Summaries } from './summaries.js';
 /** What the copy of a clone works with. */
 export interface CloneDeps extends Pick<
   VolumeDeps,
-  'node' | 'records' | 'store' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
+  'node' | 'records' | 'pools' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
 > {
   readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'get' | 'awaitEnd' | 'cancel'>;
@@ -86,13 +86,14 @@ type CloneStep = (ctx: Ctx, deps: CloneDeps, clone: Clone, pending: PendingClone
 
 /** Runs a step unless the clone has data already, and ends it when somebody removes the clone. */
 async function whileWanted(ctx: Ctx, deps: CloneDeps, clone: Clone, work: CloneStep): Promise<void> {
-  const { records, store } = deps;
+  const { pools, records } = deps;
   const { name, id } = clone.parameters;
   const isWanted = (volume: VolumeRecord | null) => volume?.id === id && volume.status !== 'removing';
   const removedError = () => new AppError('conflict', `volume ${name} was removed meanwhile`);
   const volume = await records.fetch(ctx, name);
   if (volume === null || !isWanted(volume)) throw removedError();
-  if (volume.cloning === undefined || (await store.sizeOf(replicaOf(volume))) !== null) return;
+  if (volume.cloning === undefined || (await poolOf(pools, volume).sizeOf(replicaOf(volume))) !== null)
+    return;
   const origin = { pool: activeReplica(volume).pool, volumeId: volume.cloning.originId };
   const removal = new AbortController();
   const timer = setInterval(() => {
@@ -119,11 +120,12 @@ function temporaryName({ parameters }: Clone): string {
 }
 
 const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => {
-  const { operations, records, snapshots, store } = deps;
+  const { operations, pools, records, snapshots } = deps;
   const { volume: originName, snapshot } = splitOrigin(volume.from);
   rejectIfTooManyVolumes(deps, volume);
   const name = temporaryName(clone);
-  const isTaken = async () => (await store.snapshots.list(origin)).some((one) => one.name === name);
+  const isTaken = async () =>
+    (await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name);
   if (snapshot !== undefined || (await isTaken())) return;
   if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
   await rejectLongHold(ctx, deps, originName);
@@ -158,9 +160,9 @@ function originGoneError({ from }: VolumeRecord): AppError {
 }
 
 const copy: CloneStep = async (ctx, deps, clone, pending) => {
-  const { grower, records, snapshotSpace, store, targets } = deps;
+  const { grower, pools, records, snapshotSpace, targets } = deps;
   const source = await findSource(deps, clone, pending);
-  await checkScheduleOfNewVolume(store.snapshots, pending.volume, source.allocatedBytes);
+  await checkScheduleOfNewVolume(pools.of(pending.origin.pool), pending.volume, source.allocatedBytes);
   const adapt = (now: VolumeRecord) =>
     // The origin may have grown since the create.
     withReplacedData(withGrownReplica(now, source.sizeBytes, 1), source.fileSystemBytes ?? source.sizeBytes);
@@ -172,7 +174,7 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
   const growsToBytes = mustFileSystemGrow(volume) ? replica.sizeBytes : null;
   const cloned = { fs: volume.fs, growsToBytes, growsMounted: await grower.canGrow(volume.fs) };
   using room = await snapshotSpace.reserve(ctx, { action: 'clone', volume, source });
-  await store.snapshots.clone(ctx, replica, {
+  await pools.of(replica.pool).snapshots.clone(ctx, replica, {
     origin: pending.origin,
     name: source.name,
     progress(doneBytes, totalBytes) {
@@ -184,12 +186,12 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
 };
 
 async function findSource(
-  { records, store }: CloneDeps,
+  { pools, records }: CloneDeps,
   clone: Clone,
   { volume, origin }: PendingClone,
 ): Promise<Snapshot> {
   const { volume: originName, snapshot: name = temporaryName(clone) } = splitOrigin(volume.from);
-  const source = (await store.snapshots.list(origin)).find((one) => one.name === name);
+  const source = (await pools.of(origin.pool).snapshots.list(origin)).find((one) => one.name === name);
   if (source !== undefined) return source;
   const isGone = records.volume(originName)?.id !== origin.volumeId;
   throw isGone ? originGoneError(volume) : missingSnapshotError({ volume: originName, name });
@@ -227,18 +229,18 @@ async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
 }
 
 /** The copy may have ended just after the removal of the clone has looked for its data. */
-async function deleteLateData(ctx: Ctx, { records, store }: CloneDeps, clone: Clone): Promise<void> {
+async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Clone): Promise<void> {
   const { name, id } = clone.parameters;
   const { pool } = checkpointOf(clone);
   // A clone that has been ready is none of this operation's business: it may be in the trash, or back under another name.
   const removing = records.volume(name);
   const isOver = removing?.id === id ? removing.cloning !== undefined : await records.isGone(ctx, id);
   if (pool !== undefined && isOver && (await records.trash.fetch(ctx, id)) === null)
-    await store.delete({ pool, volumeId: id });
+    await pools.of(pool).delete({ pool, volumeId: id });
 }
 
 async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
-  const { operations, records, snapshotSpace, store, summaries } = deps;
+  const { operations, pools, records, snapshotSpace, summaries } = deps;
   const { origin, snapshotOperation } = checkpointOf(clone);
   if (origin === undefined) return;
   if (snapshotOperation !== undefined) {
@@ -248,7 +250,7 @@ async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone):
     await operations.cancel(ctx, snapshotOperation).catch(unlessOver);
     await operations.awaitEnd(ctx, snapshotOperation).catch(unlessOver);
   }
-  await store.snapshots.delete(ctx, origin, temporaryName(clone));
+  await pools.of(origin.pool).snapshots.delete(ctx, origin, temporaryName(clone));
   snapshotSpace.released(origin.pool);
   const volume = records.volumes().find(({ id }) => id === origin.volumeId);
   if (volume !== undefined) await summaries.refresh(ctx, volume);

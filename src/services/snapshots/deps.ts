@@ -10,7 +10,7 @@ type OfVolumes =
   | 'node'
   | 'records'
   | 'liveness'
-  | 'store'
+  | 'pools'
   | 'targets'
   | 'fileSystems'
   | 'paths'

@@ -15,7 +15,7 @@ import { fileSystemBytesOf, withReplacedData } from '../../volumes/records/growt
 import {
   isHeldExclusively,
   isReachableFrom,
-  isShared,
+  poolOf,
   replicaOf,
   withActiveReplica,
 } from '../../volumes/records/volume.js';
@@ -27,7 +27,7 @@ import type { Summaries } from './summaries.js';
 /** What the host with the data works with. */
 export interface RollbackReplicasDeps extends Pick<
   VolumeDeps,
-  'node' | 'duplicate' | 'records' | 'store' | 'targets' | 'snapshotSpace'
+  'node' | 'duplicate' | 'records' | 'pools' | 'targets' | 'snapshotSpace'
 > {
   readonly work: Pick<VolumeWork, 'locks' | 'converge'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
@@ -141,18 +141,19 @@ export class RollbackReplicas {
     rollback: ReplicaRollback,
     progress: Progress,
   ): Promise<'copy' | 'exchange' | 'done'> {
-    const { snapshotSpace, store, targets } = this.#deps;
+    const { pools, snapshotSpace, targets } = this.#deps;
     if (await this.#hasSwitched(volume, rollback)) return 'done';
     const replica = replicaOf(volume);
-    const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
+    const { snapshots } = pools.of(replica.pool);
+    const source = chooseSnapshot(await snapshots.list(replica), rollback);
     await this.#requireData(volume);
     await targets.startKeeper(ctx);
     this.#release(volume);
-    const claimBytes = await store.snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrowAsFinal);
+    const claimBytes = await snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrowAsFinal);
     let room: Room | undefined;
     try {
       room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
-      await store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
+      await snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
         room?.progress(doneBytes, totalBytes);
         progress(doneBytes, totalBytes);
       });
@@ -175,11 +176,12 @@ export class RollbackReplicas {
    * it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
-    const { events, summaries, work } = this.#deps;
+    const { events, pools, summaries, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    const { rollsBackInPlace } = poolOf(pools, volume).snapshots;
     // The pool may have room by now, or a restart has discarded the new data.
-    const mayExchange = this.#claims.get(volume.id)?.purpose !== 'copy' && !isShared(volume);
+    const mayExchange = this.#claims.get(volume.id)?.purpose !== 'copy' && !rollsBackInPlace;
     const isExchange = mayExchange && (await this.#prepare(ctx, volume, rollback, progress)) === 'exchange';
     let result: ReplicaResult;
     try {
@@ -203,19 +205,19 @@ export class RollbackReplicas {
     return result;
   }
 
-  /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. */
+  /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. Does nothing in a pool that forbids that. */
   async wipe(ctx: Ctx, rollback: ReplicaRollback): Promise<void> {
-    const { store, work } = this.#deps;
+    const { pools, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
-    // If this host were suspended now, it could destroy what other hosts have written by the time it wakes.
-    if (isShared(volume)) return;
+    const { snapshots } = poolOf(pools, volume);
+    if (snapshots.wipe === undefined) return;
     await work.locks.run(ctx, volume.name, async () => {
       const replica = replicaOf(volume);
       if (await this.#hasSwitched(volume, rollback)) return;
-      chooseSnapshot(await store.snapshots.list(replica), rollback);
+      chooseSnapshot(await snapshots.list(replica), rollback);
       await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
-      await store.snapshots.wipe(ctx, replica);
+      await snapshots.wipe?.(ctx, replica);
     });
   }
 
@@ -226,14 +228,14 @@ export class RollbackReplicas {
   }
 
   /**
-   * A rollback keeps what it replaces, so it needs some data, however damaged. Without any, only the store can say how to get it back.
+   * A rollback keeps what it replaces, so it needs some data, however damaged. Without any, only the pool can say how to get it back.
    * @throws `conflict`, because a retry would wait for the user for ever
    */
   async #requireData(volume: VolumeRecord): Promise<void> {
-    const { store } = this.#deps;
     const replica = replicaOf(volume);
-    if ((await store.sizeOf(replica)) !== null) return;
-    await store.verify(replica).catch((cause: unknown) => {
+    const pool = this.#deps.pools.of(replica.pool);
+    if ((await pool.sizeOf(replica)) !== null) return;
+    await pool.verify(replica).catch((cause: unknown) => {
       const text = `cannot roll back volume ${volume.name}: ${AppError.from(cause).message}`;
       throw new AppError('conflict', text, { cause });
     });
@@ -241,7 +243,7 @@ export class RollbackReplicas {
 
   async #discard(volume: VolumeRecord): Promise<void> {
     this.#release(volume);
-    await this.#deps.store.snapshots.discardRollBack(replicaOf(volume));
+    await poolOf(this.#deps.pools, volume).snapshots.discardRollBack(replicaOf(volume));
   }
 
   #keep({ log }: Ctx, volume: VolumeRecord, room: Room, purpose: Claim['purpose']): void {
@@ -273,10 +275,11 @@ export class RollbackReplicas {
     rollback: ReplicaRollback,
     { isExchange, progress }: { readonly isExchange: boolean; readonly progress: Progress },
   ): Promise<ReplicaResult> {
-    const { records, store, targets, work } = this.#deps;
+    const { pools, records, targets, work } = this.#deps;
     const { operation, keepAs, project } = rollback;
     const replica = replicaOf(volume);
-    const snapshots = await store.snapshots.list(replica);
+    const pool = pools.of(replica.pool);
+    const snapshots = await pool.snapshots.list(replica);
     const earlier = snapshots.find((one) => one.operation === operation);
     const source = earlier?.exchangedWith ?? describeSource(chooseSnapshot(snapshots, rollback));
     // This makes the target close the backing file.
@@ -292,7 +295,7 @@ export class RollbackReplicas {
       ...(isExchange && { exchangedWith: source }),
     } as const;
     const confirm = () => this.#reserved(ctx, rollback);
-    const generation = await store.snapshots.rollBack(ctx, replica, {
+    const generation = await pool.snapshots.rollBack(ctx, replica, {
       name: source.name,
       kept,
       progress,
@@ -307,7 +310,7 @@ export class RollbackReplicas {
   }
 
   async #hasSwitched(volume: VolumeRecord, { operation }: ReplicaRollback): Promise<boolean> {
-    const snapshots = await this.#deps.store.snapshots.list(replicaOf(volume));
+    const snapshots = await poolOf(this.#deps.pools, volume).snapshots.list(replicaOf(volume));
     return snapshots.some((snapshot) => snapshot.operation === operation);
   }
 

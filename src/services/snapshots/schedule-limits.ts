@@ -3,12 +3,12 @@
  * empty one can have a schedule in any pool. If it outgrows the limit later, schedules.ts records the skips, and `status` reports them.
  */
 import type { Ctx } from '../../context.js';
-import type { SnapshotCost, Snapshots } from '../../dataplane/pools/snapshots.js';
+import type { Pool } from '../../dataplane/pools/pool.js';
+import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError, hasCode } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import { activeReplica } from '../../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
 import { keyOf, runningController, runningUser } from './hosts.js';
 import { checkRoutineSpaceRoute, estimateRoute, flushRoute } from './routes.js';
@@ -67,7 +67,7 @@ export async function checkNewSchedule(
   }
 }
 
-/** The store does not see what is still in the cache of the file system. */
+/** The pool does not see what is still in the cache of the file system. */
 async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promise<void> {
   const user = runningUser(deps, volume);
   if (user !== undefined) await deps.link.request(ctx, user, flushRoute, keyOf(volume));
@@ -78,12 +78,12 @@ async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promis
  * @throws `conflict`
  */
 export async function checkScheduleOfNewVolume(
-  snapshots: Snapshots,
+  pool: Pool,
   volume: VolumeRecord,
   dataBytes: number,
 ): Promise<void> {
   if (volume.snapshotSchedule === '') return;
-  const cost = await snapshots.estimateIn(activeReplica(volume).pool, dataBytes);
+  const cost = await pool.estimateSnapshot(dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
   throw new AppError(
     'conflict',
@@ -97,17 +97,16 @@ export async function checkScheduleOfNewVolume(
  * @throws `conflict`
  */
 export async function checkScheduleOfMove(
-  snapshots: Snapshots,
+  pool: Pool,
   volume: VolumeRecord,
-  pool: string,
   dataBytes: number,
 ): Promise<void> {
   if (volume.snapshotSchedule === '' || volume.snapshotSkip !== undefined) return;
-  const cost = await snapshots.estimateIn(pool, dataBytes);
+  const cost = await pool.estimateSnapshot(dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
   throw new AppError(
     'conflict',
-    `in pool ${pool}, which copies snapshots, the schedule of volume ${volume.name} would take none: ${describeLongHold(cost)}. Choose a ` +
+    `in pool ${pool.name}, which copies snapshots, the schedule of volume ${volume.name} would take none: ${describeLongHold(cost)}. Choose a ` +
       `pool with instant snapshots ("docker openebs pool ls"), or end the schedule: docker openebs volume update ${volume.name} -o snapshots=none`,
   );
 }

@@ -1,5 +1,5 @@
 /**
- * The contract of snapshots for commands, schedules and projects. It works on any host. The store of a volume's controller is the
+ * The contract of snapshots for commands, schedules and projects. It works on any host. The pool of a volume is the
  * truth about its snapshots; the record of the volume has only a summary.
  *
  * ERRORS

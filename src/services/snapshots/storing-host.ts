@@ -7,7 +7,7 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { LinkRoutes } from '../../cluster/link/link.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import { replicaOf } from '../../volumes/records/volume.js';
+import { poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { type Room, ShortageError } from '../../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../../volumes/using/write-pauses.js';
 import type { SnapshotDeps } from './deps.js';
@@ -42,21 +42,22 @@ export interface StoringDeps extends SnapshotDeps {
 }
 
 /** Serves the routes of the controller, and returns the access to the private copies on this host. */
-export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): PrivateSnapshots['read'] {
-  const { snapshots } = deps.store;
+export function serveController(life: Ctx, link: LinkRoutes, deps: StoringDeps): PrivateSnapshots['read'] {
   const captures = new Captures(life, deps);
   const nothing = () => undefined;
-  link.serveRequest(life, estimateRoute, async (ctx, { input }) =>
-    snapshots.estimate(ctx, replicaOf(await findVolume(ctx, deps, input))),
-  );
+  link.serveRequest(life, estimateRoute, async (ctx, { input }) => {
+    const volume = await findVolume(ctx, deps, input);
+    return poolOf(deps.pools, volume).snapshots.estimate(ctx, replicaOf(volume));
+  });
   link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, deps, input));
   link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
     const volume = await findVolume(ctx, deps, input);
     (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
     return undefined;
   });
-  link.serveRequest(life, listRoute, async (ctx, { input: { volume, after } }) => {
-    const all = await snapshots.list(replicaOf(await findVolume(ctx, deps, volume)));
+  link.serveRequest(life, listRoute, async (ctx, { input: { volume: key, after } }) => {
+    const volume = await findVolume(ctx, deps, key);
+    const all = await poolOf(deps.pools, volume).snapshots.list(replicaOf(volume));
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
   });
   link.serveRequest(life, deleteRoute, (ctx, { input }) => deleteSnapshot(ctx, deps, input).then(nothing));
@@ -95,13 +96,14 @@ async function deleteSnapshot(
   deps: StoringDeps,
   { name, operation, volume: key }: Deletion,
 ): Promise<void> {
-  const { events, snapshotSpace, store, summaries } = deps;
+  const { events, pools, snapshotSpace, summaries } = deps;
   const volume = await findVolume(ctx, deps, key);
   const replica = replicaOf(volume);
-  const found = (await store.snapshots.list(replica)).find((snapshot) => snapshot.name === name);
+  const { snapshots } = pools.of(replica.pool);
+  const found = (await snapshots.list(replica)).find((snapshot) => snapshot.name === name);
   if (operation !== undefined && found?.operation !== operation) return;
   if (!found) throw missingSnapshotError({ volume: volume.name, name });
-  await store.snapshots.delete(ctx, replica, name);
+  await snapshots.delete(ctx, replica, name);
   await failPoint('after snapshot delete');
   snapshotSpace.released(replica.pool);
   const attributes = { kind: found.kind };
@@ -118,7 +120,7 @@ interface Capture {
   readonly lease: NodeJS.Timeout;
   /** Ends the work that is in progress. */
   readonly ending: AbortController;
-  /** Resolves when the store no longer works on it. */
+  /** Resolves when the pool no longer works on it. */
   idle: Promise<unknown>;
   doneBytes: number;
   copy?: PrivateCopy;
@@ -137,13 +139,13 @@ class Captures {
   }
 
   async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
-    const { snapshotSpace, store, targets } = this.#deps;
+    const { pools, snapshotSpace, targets } = this.#deps;
     const volume = await findVolume(ctx, this.#deps, key);
     // A backup reads its private copy for hours, while the volume gets other snapshots.
     for (const earlier of [...this.#captures.values()])
       if (earlier.volume.id === volume.id && !earlier.copy) await this.discard(earlier);
     await targets.startKeeper(ctx);
-    const cost = await store.snapshots.estimate(ctx, replicaOf(volume));
+    const cost = await poolOf(pools, volume).snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
     // A caller that has left may already have begun its next attempt.
     if (ctx.signal.aborted) room.release();
@@ -157,7 +159,7 @@ class Captures {
   capture(caller: Ctx, key: AttemptKey): Promise<void> {
     return this.#work(caller, key, async (ctx, capture) => {
       await failPoint('before snapshot capture');
-      await this.#deps.store.snapshots.capture(
+      await poolOf(this.#deps.pools, capture.volume).snapshots.capture(
         ctx,
         replicaOf(capture.volume),
         capture.name,
@@ -177,11 +179,11 @@ class Captures {
 
   /** The capture stays until `discard`, so that a renewal that is on its way does not fail. */
   commit(caller: Ctx, { heldMs, label, ...key }: Commit): Promise<void> {
-    const { events, store, summaries } = this.#deps;
+    const { events, pools, summaries } = this.#deps;
     return this.#work(caller, key, async (ctx, { room, volume }) => {
       await room.confirm(ctx);
       await failPoint('before snapshot commit');
-      await store.snapshots.commit(ctx, replicaOf(volume), label);
+      await poolOf(pools, volume).snapshots.commit(ctx, replicaOf(volume), label);
       await failPoint('after snapshot commit');
       const attributes = { kind: label.kind, heldMs: String(Math.round(heldMs)) };
       events.note({
@@ -200,7 +202,12 @@ class Captures {
       await room.confirm(ctx);
       const cloned = { fs: volume.fs, growsToBytes: null, growsMounted: false };
       const prepare = volume.formatted ? (file: string) => prepareClone(file, cloned) : undefined;
-      capture.copy = await this.#deps.store.snapshots.keepPrivate(ctx, replicaOf(volume), name, prepare);
+      capture.copy = await poolOf(this.#deps.pools, volume).snapshots.keepPrivate(
+        ctx,
+        replicaOf(volume),
+        name,
+        prepare,
+      );
       await failPoint('after private snapshot');
     });
   }
@@ -211,7 +218,7 @@ class Captures {
     );
   }
 
-  /** Never rejects: the store removes what stays. */
+  /** Never rejects: the pool removes what stays. */
   async discard({ attempt, volume }: AttemptKey): Promise<void> {
     const capture = this.#captures.get(idOf({ attempt, volume }));
     if (!capture) return;
@@ -226,7 +233,8 @@ class Captures {
   async #remove(capture: Capture): Promise<void> {
     const { copy, name, room, volume } = capture;
     const removing =
-      copy?.[Symbol.asyncDispose]() ?? this.#deps.store.snapshots.discard(replicaOf(volume), name);
+      copy?.[Symbol.asyncDispose]() ??
+      poolOf(this.#deps.pools, volume).snapshots.discard(replicaOf(volume), name);
     await Promise.resolve(removing).catch((err: unknown) => {
       this.#life.log.warn({ volume: volume.name, err }, 'cannot remove an unfinished snapshot');
     });

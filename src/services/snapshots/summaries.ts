@@ -5,12 +5,12 @@ import { dataBytesOf, type Snapshot } from '../../dataplane/pools/snapshots.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sharpDrops } from '../../lib/sharp-drops.js';
 import type { SnapshotSummary, VolumeRecord } from '../../cluster/state/records.js';
-import { isControlledBy, isShared, replicaOf } from '../../volumes/records/volume.js';
+import { isControlledBy, isShared, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
 
-type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'store'>;
+type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'pools'>;
 
-/** Remembers what the store has, so that the regular check reads no disk. */
+/** Remembers what the pool has, so that the regular check reads no disk. */
 export class Summaries {
   readonly #deps: SummariesDeps;
   readonly #locks = new KeyedMutex();
@@ -67,7 +67,7 @@ export class Summaries {
       await this.#update(ctx, volume, false).catch(() => undefined);
   }
 
-  /** Asks the store again, because any host can have changed the snapshots. Nobody waits for this, since the pool may be away. */
+  /** Asks the pool again, because any host can have changed the snapshots. Nobody waits for this, since the pool may be away. */
   async #correctShared(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
     for (const { id } of volumes) this.#pending.add(id);
     for (const volume of volumes) {
@@ -81,11 +81,12 @@ export class Summaries {
   }
 
   #update(ctx: Ctx, volume: VolumeRecord, hasChanged: boolean): Promise<void> {
-    const { records, store } = this.#deps;
+    const { pools, records } = this.#deps;
     const { id, name } = volume;
     return this.#locks.run(id, ctx.signal, async () => {
       if (hasChanged) this.#known.delete(id);
-      if (!this.#known.has(id)) this.#known.set(id, summaryOf(await store.snapshots.list(replicaOf(volume))));
+      if (!this.#known.has(id))
+        this.#known.set(id, summaryOf(await poolOf(pools, volume).snapshots.list(replicaOf(volume))));
       const snapshots = this.#known.get(id);
       if (!this.#isUpToDate(records.volume(name) ?? volume))
         await records.change(ctx, volume, (now) => ({ ...now, snapshots }));

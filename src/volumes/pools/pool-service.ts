@@ -10,7 +10,7 @@ import { findMemoryProblems } from '../../dataplane/pools/file/disks/memory.js';
 import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
 import { sourceFile } from '../../dataplane/pools/file/disks/sources.js';
 import { MIN_POOL_BYTES } from '../../dataplane/pools/file/disks/xfs.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';
@@ -27,7 +27,7 @@ export interface PoolServiceDeps {
   readonly node: string;
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
-  readonly store: Pick<Store, 'claims' | 'diskOf' | 'requireDisk' | 'snapshots'>;
+  readonly pools: Pools;
   readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
   readonly cephPools: Pick<CephPools, 'has' | 'list' | 'remove'>;
@@ -150,14 +150,15 @@ export class PoolService {
   }
 
   async #describe(name: string): Promise<PoolFacts> {
-    const { cephPools, paths, store } = this.#deps;
+    const { cephPools, paths, pools } = this.#deps;
     const origin = await this.#originOf(name);
     try {
       if (cephPools.has(name)) throw new AppError('conflict', 'the Ceph pool of the same name hides it');
-      await store.requireDisk(name);
-      await store.claims.recount(name);
-      const { sizeBytes, freeBytes, claimedBytes = 0 } = await store.diskOf(name);
-      const hasInstantSnapshots = await store.snapshots.sharesBlocks(name);
+      const pool = pools.of(name);
+      await pool.requireDisk();
+      await pool.recountClaims();
+      const { sizeBytes, freeBytes, claimedBytes = 0 } = await pool.disk();
+      const hasInstantSnapshots = await pool.sharesBlocks();
       return {
         name,
         ...origin,

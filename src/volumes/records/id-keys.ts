@@ -5,7 +5,7 @@
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordedChange } from '../../cluster/state/record-cache.js';
 import { records, type TargetRecord, type VolumeRecord } from '../../cluster/state/records.js';
-import { isShared } from './volume.js';
+import { hasTarget } from './volume.js';
 
 /** Returns the keys that are all absent if no volume has this ID. */
 export function idKeys(volumeId: string): string[] {
@@ -26,5 +26,5 @@ export function replaceIdKey(volume: VolumeRecord, target: TargetRecord | null):
 
 /** Deletes what `putIdKey` has written. */
 export function deleteIdKey(volume: VolumeRecord): RecordedChange {
-  return { delete: isShared(volume) ? keys.sharedVolume(volume.id) : keys.target(volume.id) };
+  return { delete: hasTarget(volume) ? keys.target(volume.id) : keys.sharedVolume(volume.id) };
 }

@@ -38,7 +38,7 @@ import {
   activeReplica,
   attachmentWith,
   controllerOf,
-  isShared,
+  hasTarget,
   newAttachmentRecord,
   storingNode,
 } from './volume.js';
@@ -142,7 +142,7 @@ export class VolumeRecords extends KnownVolumes {
     });
     if (done) return true;
     await this.rejectDuringTeardown(ctx, volume.name);
-    if (isShared(volume)) await this.cephPools.rejectIfRemoved(ctx, activeReplica(volume).pool);
+    await this.cephPools.rejectIfRemoved(ctx, activeReplica(volume).pool);
     return false;
   }
 
@@ -375,7 +375,7 @@ export class VolumeRecords extends KnownVolumes {
     const key = keys.attachment(volume.id);
     if (this.attachment(volume.id)?.epoch !== from.epoch || volume.status !== 'ready') return false;
     const attachment = newAttachmentRecord(volume, node);
-    const taken = isShared(volume) ? { ...volume, needsFence: true } : volume;
+    const taken = hasTarget(volume) ? volume : { ...volume, needsFence: true };
     return this.#transact(ctx, {
       if: [this.#unchanged(keys.volume(volume.name)), this.#unchanged(key), ...only, noTeardown],
       then: [...putAttachment(taken, attachment), evictFrom(from.node, from)],

@@ -1,7 +1,8 @@
 /** Checks the names of volumes, creates their IDs, iSCSI names and attachments, and reads their replicas. */
 import { createHash, randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Replica } from '../../dataplane/pools/pool.js';
+import type { Pool, Replica } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
@@ -60,12 +61,25 @@ export function replicaOn({ replicas }: VolumeRecord, node: string): ReplicaReco
   return replicas.find((replica) => replica.node === node);
 }
 
-/** True if the active replica is in a shared pool: no host stores it, and it has no target. */
+/**
+ * True if the active replica is in a shared pool, so that any host may become its controller. Unlike `Pool.hasHost`,
+ * this is also right on a host that lacks the record of the pool.
+ */
 export function isShared(volume: VolumeRecord): boolean {
   return storingNode(volume) === null;
 }
 
-/** True if the store of this node can read the active replica. */
+/** True if a target keeps a second writer from the data. Without one, each new user must fence the last. */
+export function hasTarget(volume: VolumeRecord): boolean {
+  return !isShared(volume);
+}
+
+/** Returns the names of the shared pools that have the active replicas of these volumes. */
+export function sharedPoolsOf(volumes: readonly VolumeRecord[]): string[] {
+  return [...new Set(volumes.filter(isShared).map((volume) => activeReplica(volume).pool))];
+}
+
+/** True if this node can read the active replica in its pool. */
 export function isReachableFrom(volume: VolumeRecord, node: string): boolean {
   return isShared(volume) || isStoredOn(volume, node);
 }
@@ -104,7 +118,12 @@ export function isRestoring(volume: VolumeRecord): boolean {
   return activeReplica(volume).state === 'restoring';
 }
 
-/** Describes the active replica for its store. */
+/** Returns the pool of the active replica. It has the data only on a host from which that `isReachableFrom`. */
+export function poolOf(pools: Pools, volume: VolumeRecord): Pool {
+  return pools.of(activeReplica(volume).pool);
+}
+
+/** Describes the active replica for its pool. */
 export function replicaOf(volume: VolumeRecord): Replica {
   const { pool, sizeBytes, generation } = activeReplica(volume);
   return { volumeId: volume.id, pool, sizeBytes, generation, isThick: volume.provision === 'thick' };

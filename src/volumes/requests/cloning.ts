@@ -32,7 +32,7 @@ export interface CloneOrigin {
   readonly snapshot: string | undefined;
 }
 
-type Deps = Pick<VolumeDeps, 'isSharedPool' | 'liveness' | 'node' | 'records'>;
+type Deps = Pick<VolumeDeps, 'pools' | 'liveness' | 'node' | 'records'>;
 
 const POLL_MS = 25;
 
@@ -59,7 +59,7 @@ export async function readNewClone(
   const spec = parseCloneOptions(joined, { ...optionsOf(model), sizeBytes: model.wantedBytes });
   if (spec.backupRepository !== model.backupRepository)
     checkRepositoryOption(deps.records, spec.backupRepository);
-  return { name, spec, placement: parsePlacement(joined, []), isShared: deps.isSharedPool(spec.pool) };
+  return { name, spec, placement: parsePlacement(joined, []), isShared: !deps.pools.of(spec.pool).hasHost };
 }
 
 /**

@@ -12,14 +12,14 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
-import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
+import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
 import type { Demand } from '../trash/demand.js';
 import type { Trash } from '../trash/trash.js';
 import {
@@ -42,7 +42,7 @@ import { SlowedWriters } from './slowed-writers.js';
 
 /** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
-  readonly store: Pick<Store, 'claims' | 'diskOf' | 'usage'>;
+  readonly pools: Pools;
   readonly trash: Pick<Trash, 'reclaim' | 'relieve' | 'pools' | 'bytesOnDiskOf'>;
 }
 
@@ -154,10 +154,10 @@ export class Balloons {
 
   /** Called before a mount is answered, and after a mounted file system has grown. Fast while the disk has plenty of space. */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { node, store } = this.#deps;
+    const { node, pools } = this.#deps;
     this.#usedPools = null;
     if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
-    const disk = await store.diskOf(activeReplica(volume).pool);
+    const disk = await poolOf(pools, volume).disk();
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
@@ -178,8 +178,8 @@ export class Balloons {
 
   /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
   async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: FileSystemSpace): Promise<void> {
-    const { fileSystems, paths, store } = this.#deps;
-    const file = await store.usage(replicaOf(volume));
+    const { fileSystems, paths, pools } = this.#deps;
+    const file = await poolOf(pools, volume).usage(replicaOf(volume));
     if (!file || disk.freeBytes < reserveOf(disk)) return;
     const [size = 0] = planBalloons(disk, [volumeSpace(space, file, activeReplica(volume).sizeBytes)]);
     if (size - space.balloon < HUGE.bytes) return;
@@ -204,7 +204,7 @@ export class Balloons {
   /** Resizes the balloons on the disk of a pool now, unless it has plenty of space. Never rejects: the next check retries. */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
-      const disk = await this.#deps.store.diskOf(pool);
+      const disk = await this.#deps.pools.of(pool).disk();
       if (disk.freeBytes < enoughFreeBytes(disk))
         await this.#keepBeforeUse(withDeadline(ctx, RESIZE_MS), disk.id, pool);
     } catch (err) {
@@ -214,7 +214,7 @@ export class Balloons {
 
   /** Plans again soon, because the volumes of a pool may share fewer blocks. xfs deletes a file in the background. */
   claimsFell(pool: string): void {
-    const forget = async () => this.#plans.delete((await this.#deps.store.diskOf(pool)).id);
+    const forget = async () => this.#plans.delete((await this.#deps.pools.of(pool).disk()).id);
     setTimeout(() => void forget().catch(() => false), CHANGED_MS).unref();
   }
 
@@ -239,7 +239,6 @@ export class Balloons {
 
   /** Reads only the free space of each disk while nothing changes. Returns the pause until the next check. */
   async #check(ctx: Ctx): Promise<number> {
-    const { store } = this.#deps;
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;
     if (hasChanged || this.#usedPools === null)
@@ -248,7 +247,7 @@ export class Balloons {
     // A pool that has nothing but trash must also make room for other programs in time.
     for (const pool of new Set([...this.#usedPools, ...this.#deps.trash.pools()])) {
       // Skips a missing pool: the Status of its volumes reports it.
-      const disk = await store.diskOf(pool).catch(() => null);
+      const disk = await this.#findDisk(pool);
       if (disk) disks.set(disk.id, { ...disk, pool });
     }
     // A disk that returns needs a new plan, which also counts its claims.
@@ -276,13 +275,20 @@ export class Balloons {
     return isSame && !hasChanged && performance.now() < plan.validUntilMs;
   }
 
+  /** Returns null if the pool cannot be read. */
+  #findDisk(pool: string): Promise<PoolDisk | null> {
+    return this.#deps.pools
+      .of(pool)
+      .disk()
+      .catch(() => null);
+  }
+
   #hasTrash(): boolean {
     return this.#deps.trash.pools().size > 0;
   }
 
   async #hasTrashOn(diskId: string): Promise<boolean> {
-    const { store, trash } = this.#deps;
-    const disks = await Promise.all([...trash.pools()].map((pool) => store.diskOf(pool).catch(() => null)));
+    const disks = await Promise.all([...this.#deps.trash.pools()].map((pool) => this.#findDisk(pool)));
     return disks.some((disk) => disk?.id === diskId);
   }
 
@@ -308,12 +314,12 @@ export class Balloons {
 
   /** Resizes the balloons on the disk of the pool. Slow resizes are still running afterwards. */
   async #keep(ctx: Ctx, pool: string): Promise<void> {
-    const { id } = await this.#deps.store.diskOf(pool);
+    const { id } = await this.#deps.pools.of(pool).disk();
     const resizes = this.#resizesOn(id);
     await this.#locks.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
-      for (const one of await this.#poolsOn(id, pool)) await this.#deps.store.claims.recount(one);
+      for (const one of await this.#poolsOn(id, pool)) await this.#deps.pools.of(one).recountClaims();
       await using slowed = new SlowedWriters(this.#deps, resizes);
       for (let round = 1; ; round++) {
         const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool, slowed, resizes.isBusy);
@@ -400,7 +406,7 @@ export class Balloons {
   async #poolsOn(diskId: string, pool: string): Promise<Set<string>> {
     const sharing = new Set([pool]);
     for (const other of new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool))) {
-      const found = other === pool ? null : await this.#deps.store.diskOf(other).catch(() => null);
+      const found = other === pool ? null : await this.#findDisk(other);
       if (found?.id === diskId) sharing.add(other);
     }
     return sharing;
@@ -408,9 +414,9 @@ export class Balloons {
 
   /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
   async #measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
-    const { store } = this.#deps;
+    const { pools } = this.#deps;
     const own = this.#ownVolumes();
-    const disk = await store.diskOf(pool);
+    const disk = await pools.of(pool).disk();
     const sharing = await this.#poolsOn(disk.id, pool);
     const here = own.filter(
       ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.#preparing.has(volume.id),
@@ -427,7 +433,7 @@ export class Balloons {
     { balloonBytes: balloon = 0 }: TargetRecord,
     space: FileSystemSpace | null,
   ): Promise<MountedVolume | null> {
-    const { node, records, store } = this.#deps;
+    const { node, pools, records } = this.#deps;
     const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
     const { name } = volume;
     if (!space && !records.isAttachedElsewhere(id, node)) {
@@ -436,7 +442,7 @@ export class Balloons {
     }
     const recentBytes = (usedBytes: number, isFull = false) =>
       this.#hasTrash() ? this.#writes.note(id, usedBytes, isFull) : 0;
-    const file = await store.usage({ pool, volumeId: id });
+    const file = await pools.of(pool).usage({ pool, volumeId: id });
     if (!file) return null;
     const { allocatedBytes: allocated, idleBytes: idle } = file;
     if (!space) {

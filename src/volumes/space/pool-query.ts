@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/pools/pool-space.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { reuseFor } from '../../lib/reuse.js';
 import { unlessAborted } from '../../lib/sleep.js';
@@ -35,15 +35,15 @@ const hostPoolsRoute: RequestRoute<null, NodeRecord['pools']> = {
 };
 
 interface PoolSource extends Pick<VolumeDeps, 'node' | 'records'> {
-  readonly store: Pick<Store, 'diskOf'>;
+  readonly pools: Pools;
 }
 
 /** Tells other hosts how much space the pool of a volume has that this host stores. */
-export function servePoolSpace(ctx: Ctx, link: LinkRoutes, { node, records, store }: PoolSource): void {
+export function servePoolSpace(ctx: Ctx, link: LinkRoutes, { node, pools, records }: PoolSource): void {
   link.serveRequest(ctx, poolSpaceRoute, async (_ctx, { input }) => {
     const volume = records.volume(input);
     const replica = volume && activeReplica(volume);
-    return replica?.node === node ? store.diskOf(replica.pool) : null;
+    return replica?.node === node ? pools.of(replica.pool).disk() : null;
   });
 }
 
@@ -53,11 +53,11 @@ export function servePoolSpace(ctx: Ctx, link: LinkRoutes, { node, records, stor
  */
 export async function queryPoolSpace(
   ctx: Ctx,
-  { link, node, records, store }: PoolSource & Pick<VolumeDeps, 'link'>,
+  { link, node, pools, records }: PoolSource & Pick<VolumeDeps, 'link'>,
   volume: VolumeRecord,
 ): Promise<PoolSpace> {
   const { node: host, pool } = activeReplica(volume);
-  if (host === null || host === node) return store.diskOf(pool);
+  if (host === null || host === node) return pools.of(pool).disk();
   const answer = await link.request(ctx, host, poolSpaceRoute, volume.name).catch(() => null);
   const space = answer ?? records.nodeRecords().find(({ id }) => id === host)?.pools[pool];
   if (space) return space;

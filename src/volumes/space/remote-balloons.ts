@@ -10,7 +10,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
+import { hasTarget, isStoredOn, replicaOf } from '../records/volume.js';
 
 /** What the balloons of volumes with two hosts work with. */
 export interface RemoteBalloonsDeps {
@@ -76,7 +76,7 @@ export class RemoteBalloons {
     this.#resetReleased(ctx);
     for (const volume of records.volumes()) {
       if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
-      if (!isStoredOn(volume, node) && !isShared(volume)) void this.#apply(ctx, volume);
+      if (!isStoredOn(volume, node) && hasTarget(volume)) void this.#apply(ctx, volume);
     }
   }
 
@@ -89,8 +89,8 @@ export class RemoteBalloons {
   /** Returns null if the balloon must keep its size in this round. */
   #recordedBytes(volume: VolumeRecord): number | null {
     const { records, liveness } = this.#deps;
-    // It needs none, but a move into the pool brings one along, also inside of snapshots.
-    if (isShared(volume)) return 0;
+    // Only the record of a target asks for a balloon. But a move into a shared pool brings one along, also inside of snapshots.
+    if (!hasTarget(volume)) return 0;
     const target = records.readableTarget(volume.id);
     // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).
     return target && liveness.unavailableMs(target.node) === 0 ? (target.balloonBytes ?? 0) : null;

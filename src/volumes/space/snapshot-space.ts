@@ -9,7 +9,7 @@ import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/pools/cla
 import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/pools/pool-space.js';
 import type { Replica, ReplicaKey } from '../../dataplane/pools/replica.js';
 import type { Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize } from '../../lib/size.js';
@@ -21,7 +21,7 @@ import type { Balloons } from './balloons.js';
 
 /** What the space for snapshots works with. */
 export interface SnapshotSpaceDeps {
-  readonly store: Pick<Store, 'claims' | 'diskOf' | 'snapshots'>;
+  readonly pools: Pools;
   readonly trash: Pick<Trash, 'hint'>;
   readonly balloons: Pick<Balloons, 'adjust' | 'claimsFell'>;
 }
@@ -107,19 +107,19 @@ export class SnapshotSpace {
   }
 
   async #reserve(ctx: Ctx, need: Request, measure: () => Promise<Demand>): Promise<Room> {
-    const { balloons, store } = this.#deps;
+    const { balloons, pools } = this.#deps;
     const { replica } = need;
-    const { pool } = replica;
-    const { id } = await store.diskOf(pool);
+    const pool = pools.of(replica.pool);
+    const { id } = await pool.disk();
     const claim = await this.#locks.run(id, ctx.signal, async () => this.#claim(need, await measure()));
     const release = () => {
       claim.release();
       // A clone that has failed has no data to count, and a move has none yet.
-      store.claims.count(replica).catch(() => {
-        balloons.claimsFell(pool);
+      pool.claims.count(replica).catch(() => {
+        balloons.claimsFell(pool.name);
       });
     };
-    await balloons.adjust(ctx, pool);
+    await balloons.adjust(ctx, pool.name);
     return {
       progress: (doneBytes) => {
         claim.setCopied(doneBytes);
@@ -136,22 +136,21 @@ export class SnapshotSpace {
   }
 
   async #claim(need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
-    const { store } = this.#deps;
     const { replica } = need;
-    const { pool } = replica;
+    const pool = this.#deps.pools.of(replica.pool);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
-    const before = await store.diskOf(pool);
+    const before = await pool.disk();
     // Counting takes time, and the last counts can only be too high.
-    if (missingOn(before) > -enoughFreeBytes(before)) await store.claims.recount(pool);
-    const disk = await store.diskOf(pool);
+    if (missingOn(before) > -enoughFreeBytes(before)) await pool.recountClaims();
+    const disk = await pool.disk();
     if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
-    return store.claims.add(replica, bytes);
+    return pool.claims.add(replica, bytes);
   }
 
   async #demandOf({ action, source }: SnapshotSpaceNeed, replica: Replica): Promise<Demand> {
-    const { claims, snapshots } = this.#deps.store;
-    const sharesBlocks = await snapshots.sharesBlocks(replica.pool);
-    const live = action === 'clone' ? null : await claims.count(replica);
+    const pool = this.#deps.pools.of(replica.pool);
+    const sharesBlocks = await pool.sharesBlocks();
+    const live = action === 'clone' ? null : await pool.claims.count(replica);
     const bytes =
       live !== null && action === 'snapshot'
         ? forSnapshot(replica, live, sharesBlocks)
@@ -161,12 +160,13 @@ export class SnapshotSpace {
   }
 
   async #confirm(ctx: Ctx, need: Request): Promise<void> {
-    const { balloons, store } = this.#deps;
+    const { balloons, pools } = this.#deps;
     const { replica } = need;
-    const { sharedBytes } = await store.claims.count(replica);
+    const pool = pools.of(replica.pool);
+    const { sharedBytes } = await pool.claims.count(replica);
     if (sharedBytes === 0) return;
     await balloons.adjust(ctx, replica.pool);
-    const disk = await store.diskOf(replica.pool);
+    const disk = await pool.disk();
     if (disk.freeBytes < leastFreeBytes(disk))
       throw await this.#refusal(need, { sharedBytes, copyBytes: 0 }, shortfallOf(disk));
   }

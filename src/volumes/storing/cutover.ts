@@ -8,7 +8,7 @@
  *   volume, whatever the records say.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope } from '../../dataplane/pools/pool.js';
+import type { PoolScope } from '../../dataplane/pools/pools.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
@@ -19,24 +19,25 @@ import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/
 /** What the new host of a volume works with. */
 export type CutoverDeps = Pick<
   VolumeDeps,
-  'node' | 'isSharedPool' | 'records' | 'store' | 'targets' | 'targetAddress' | 'targetPorts'
+  'node' | 'pools' | 'records' | 'targets' | 'targetAddress' | 'targetPorts'
 >;
 
 /** Puts the data of a replica in cutover in its place, and records that containers can use it. */
 export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: VolumeRecord): Promise<void> {
-  const { node, records, store } = deps;
+  const { node, pools, records } = deps;
   // Cached records may be from before the old host has taken the volume back.
   const volume = await records.fetch(ctx, name);
   if (volume?.id !== id || !isInCutover(volume) || !isControlledBy(volume, node)) return;
   const replica = replicaOf(volume);
-  const { generation, pool } = replica;
+  const pool = pools.of(replica.pool);
+  const { generation } = replica;
   // This host is the old one, if the new one was lost before it had accepted the data.
-  await store.moveMarks.unmark(replica);
-  await store.transfers.adopt(ctx, replica);
-  await store.verify(replica);
-  await store.moveMarks.noteCutover(replica, { node, generation });
+  await pool.moveMarks.unmark(replica);
+  await pool.transfers.adopt(ctx, replica);
+  await pool.verify(replica);
+  await pool.moveMarks.noteCutover(replica, { node, generation });
   await failPoint('before cutover record');
-  const target = await ownTarget(ctx, deps, volume, pool);
+  const target = await ownTarget(ctx, deps, volume, pool.name);
   await records.relocate(ctx, volume, target, (now) =>
     isInCutover(now) && activeReplica(now).generation === generation ? withAcceptedReplica(now) : null,
   );
@@ -52,11 +53,11 @@ export async function reclaimVolume(
   volume: VolumeRecord,
   scope: PoolScope,
 ): Promise<boolean> {
-  const { node, records, store } = deps;
-  for (const { pool, volumeId } of await store.list(scope)) {
+  const { node, pools, records } = deps;
+  for (const { pool, volumeId } of await pools.collect(scope, (one) => one.list())) {
     const place = ownPlace(deps, pool);
     if (volumeId !== volume.id || isAt(activeReplica(volume), place)) continue;
-    const cutover = await store.moveMarks.readCutover({ pool, volumeId });
+    const cutover = await pools.of(pool).moveMarks.readCutover({ pool, volumeId });
     if (cutover === null || (cutover.node !== node && place.isShared !== true)) continue;
     const { generation } = cutover;
     const isOutdated = (now: VolumeRecord) =>
@@ -77,11 +78,8 @@ export async function reclaimVolume(
 }
 
 /** Returns the pool with this name, as this host reaches it. */
-export function ownPlace(
-  { isSharedPool, node }: Pick<CutoverDeps, 'isSharedPool' | 'node'>,
-  pool: string,
-): Place {
-  return { node, pool, isShared: isSharedPool(pool) };
+export function ownPlace({ node, pools }: Pick<CutoverDeps, 'pools' | 'node'>, pool: string): Place {
+  return { node, pool, isShared: !pools.of(pool).hasHost };
 }
 
 /**
@@ -90,11 +88,11 @@ export function ownPlace(
  */
 export async function ownTarget(
   ctx: Ctx,
-  { isSharedPool, node, records, targetAddress, targetPorts, targets }: CutoverDeps,
+  { node, pools, records, targetAddress, targetPorts, targets }: CutoverDeps,
   { id, name }: VolumeRecord,
   pool: string,
 ): Promise<TargetRecord | null> {
-  if (isSharedPool(pool)) return null;
+  if (!pools.of(pool).hasHost) return null;
   const { settings } = await targets.observe(ctx, { pool, volumeId: id });
   const address = settings.get('address') ?? targetAddress;
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== id);

@@ -6,13 +6,14 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isInCutover } from '../records/moving.js';
 import {
-  replicaOf,
+  hasTarget,
   isControlledBy,
   isReachableFrom,
   isRestoring,
   isShared,
   isStoredOn,
-  activeReplica,
+  poolOf,
+  replicaOf,
 } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
@@ -24,7 +25,7 @@ export interface DataProblem {
   readonly hasDeadDevice?: boolean;
 }
 
-type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targets' | 'access'>;
+type Deps = Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'protection' | 'targets' | 'access'>;
 
 /**
  * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave data without a record.
@@ -32,7 +33,7 @@ type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targ
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
   if (volume.status !== 'ready') return;
-  if (isReachableFrom(volume, deps.node)) return deps.store.requirePool(activeReplica(volume).pool);
+  if (isReachableFrom(volume, deps.node)) return poolOf(deps.pools, volume).requireData();
   const reported = await deps.records.reportedProblem(ctx, volume);
   if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
@@ -60,9 +61,8 @@ export async function findDataProblem(
     return { text: replaced };
   }
   try {
-    await (volume.status === 'ready'
-      ? deps.store.maintain(ctx, replica)
-      : deps.store.requireSpace(replica.pool));
+    const pool = deps.pools.of(replica.pool);
+    await (volume.status === 'ready' ? pool.maintain(ctx, replica) : pool.requireSpace());
     return null;
   } catch (reason) {
     const text = `${AppError.from(reason).message}. Until this is fixed, writes to this volume may fail`;
@@ -79,7 +79,7 @@ async function findOpenFile(
   { access, targets }: Deps,
   volume: VolumeRecord,
 ): Promise<string | undefined> {
-  if (isShared(volume)) return undefined;
+  if (!hasTarget(volume)) return undefined;
   const { file } = await access.observe(ctx, volume.id);
   const { status } = await targets.observe(ctx, replicaOf(volume));
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
@@ -120,7 +120,7 @@ export async function explainMissingData(
   // A shared pool may not answer, and each new device has had this check.
   if (isShared(volume)) return failure;
   try {
-    await deps.store.verify(replicaOf(volume));
+    await poolOf(deps.pools, volume).verify(replicaOf(volume));
     return failure;
   } catch (reason) {
     return AppError.from(reason);
@@ -135,10 +135,12 @@ export async function rethrowWithPoolProblem(
 ): Promise<never> {
   const { name } = volume;
   if (!hasCode(reason, 'internal') || !isReachableFrom(volume, deps.node)) throw reason;
-  await deps.store.requireSpace(activeReplica(volume).pool).catch((problem: unknown) => {
-    const { code, message } = AppError.from(problem);
-    const text = `cannot create or mount the file system of volume ${name}: ${message} (${AppError.from(reason).message})`;
-    throw new AppError(code, text, { cause: reason });
-  });
+  await poolOf(deps.pools, volume)
+    .requireSpace()
+    .catch((problem: unknown) => {
+      const { code, message } = AppError.from(problem);
+      const text = `cannot create or mount the file system of volume ${name}: ${message} (${AppError.from(reason).message})`;
+      throw new AppError(code, text, { cause: reason });
+    });
   throw reason;
 }

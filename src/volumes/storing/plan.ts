@@ -16,11 +16,11 @@
 import type { CanRecreate } from '../../dataplane/vsm/targets.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isInCutover } from '../records/moving.js';
-import { isRestoring, isShared } from '../records/volume.js';
+import { hasTarget, isRestoring } from '../records/volume.js';
 
 /** What the host that stores a volume observes of its replica and its target. */
 export interface ObservedStorage {
-  /** The store has the data of the replica. */
+  /** The pool has the data of the replica. */
   readonly hasData: boolean;
   /** Its data is in the trash, and the records are current: cached ones may be older than its removal. */
   readonly isInTrash?: boolean;
@@ -83,7 +83,7 @@ export function planStoring(
   isUnused: boolean,
 ): StoringStep[] {
   const { hasData, target } = observed;
-  const finish: StoringStep[] = isShared(volume) ? ['markReady'] : ['updateTarget', 'markReady'];
+  const finish: StoringStep[] = hasTarget(volume) ? ['updateTarget', 'markReady'] : ['markReady'];
   if (mustLeaveTrash(volume, observed)) return ['restoreReplica'];
   switch (volume.status) {
     case 'creating':
@@ -108,7 +108,7 @@ function planCreation(
 
 function mustLeaveTrash(volume: VolumeRecord, { hasData, isInTrash }: ObservedStorage): boolean {
   if (volume.status === 'removing') return false;
-  // Data that is already in the place of a deleted volume may be an old copy, so the store has to decide.
+  // Data that is already in the place of a deleted volume may be an old copy, so the pool has to decide.
   return isRestoring(volume) ? !hasData || isInTrash === true : !hasData && isInTrash === true;
 }
 

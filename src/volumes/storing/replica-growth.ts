@@ -10,7 +10,7 @@ import { withGrownReplica, withRefusedSize } from '../records/growth.js';
 import { replicaOf } from '../records/volume.js';
 
 /** What the growth of a replica works with. */
-export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'store' | 'trash'>;
+export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'pools' | 'trash'>;
 
 /**
  * Returns the size that the replica should have. Its data is larger than the records say after a crash in the middle of a growth, and
@@ -24,14 +24,15 @@ export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number |
 
 /** Extends the data, then records its size. If the pool or the file system refuses the size, records that instead. */
 export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: VolumeRecord): Promise<void> {
-  const { records, store } = deps;
+  const { pools, records } = deps;
   const replica = replicaOf(volume);
-  const storedBytes = await store.sizeOf(replica);
+  const pool = pools.of(replica.pool);
+  const storedBytes = await pool.sizeOf(replica);
   const sizeBytes = neededBytes(volume, storedBytes);
   let generation: number;
   try {
     const isSmaller = storedBytes !== null && sizeBytes > storedBytes;
-    generation = await (isSmaller ? extend(ctx, deps, volume) : store.grow(ctx, replica, sizeBytes));
+    generation = await (isSmaller ? extend(ctx, deps, volume) : pool.grow(ctx, replica, sizeBytes));
   } catch (reason) {
     if (!hasCode(reason, 'no_space', 'invalid_argument') || sizeBytes !== volume.wantedBytes) throw reason;
     await records.change(ctx, volume, (now) =>
@@ -46,19 +47,20 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
 
 /**
  * Extends the data to the wanted size if its file system can follow.
- * @throws `invalid_argument`; what `Store.grow` throws
+ * @throws `invalid_argument`; what `Pool.grow` throws
  */
 async function extend(
   ctx: Ctx,
-  { grower, store, trash }: ReplicaGrowthDeps,
+  { grower, pools, trash }: ReplicaGrowthDeps,
   volume: VolumeRecord,
 ): Promise<number> {
   const { fs, wantedBytes } = volume;
   const replica = replicaOf(volume);
-  await store.verify(replica);
+  const pool = pools.of(replica.pool);
+  await pool.verify(replica);
   // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
-  rejectExcessiveGrowth(await store.readHead(replica), wantedBytes, await grower.canGrow(fs));
+  rejectExcessiveGrowth(await pool.readHead(replica), wantedBytes, await grower.canGrow(fs));
   return trash.withHint(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
-    store.grow(ctx, replica, wantedBytes),
+    pool.grow(ctx, replica, wantedBytes),
   );
 }

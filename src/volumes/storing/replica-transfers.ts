@@ -1,10 +1,10 @@
-/** Connects the store that receives a replica with the one that has it (dataplane/pools/transfers.ts). The plugins only relay bytes. */
+/** Connects the pool that receives a replica with the one that has it (dataplane/pools/transfers.ts). The plugins only relay bytes. */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Replica } from '../../dataplane/pools/replica.js';
 import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import type { Destination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
@@ -14,7 +14,7 @@ import type { Room, SnapshotSpace } from '../space/snapshot-space.js';
 /** What the receiving host works with. */
 export interface PullDeps {
   readonly link: Pick<LinkCalls, 'request' | 'tunnel'>;
-  readonly store: Pick<Store, 'transfers'>;
+  readonly pools: Pools;
   readonly snapshotSpace: Pick<SnapshotSpace, 'reserveForMove'>;
 }
 
@@ -94,9 +94,11 @@ const partRoute: Route<WantedPart> = {
 };
 
 /** Lets all hosts, also this one, pull the replicas of this host. */
-export function serveReplicas(ctx: Ctx, link: LinkRoutes, { transfers }: Pick<Store, 'transfers'>): void {
-  link.serveRequest(ctx, offerRoute, (call, { input }) => transfers.offer(call, input));
-  link.serveTunnel(ctx, partRoute, (call, { input }) => transfers.send(call, input.replica, input.part));
+export function serveReplicas(ctx: Ctx, link: LinkRoutes, pools: Pools): void {
+  link.serveRequest(ctx, offerRoute, (call, { input }) => pools.of(input.pool).transfers.offer(call, input));
+  link.serveTunnel(ctx, partRoute, (call, { input: { part, replica } }) =>
+    pools.of(replica.pool).transfers.send(call, replica, part),
+  );
 }
 
 /**
@@ -104,12 +106,12 @@ export function serveReplicas(ctx: Ctx, link: LinkRoutes, { transfers }: Pick<St
  * @throws what `Transfers.receive` throws; `unavailable` if the other host cannot be reached
  */
 export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise<Received> {
-  const { link, store } = deps;
+  const { link, pools } = deps;
   const { from, source: replica, isLast } = pull;
   const offer = await link.request(ctx, from, offerRoute, replica);
   await pull.checkOffer?.(offer);
   using room = await reserve(ctx, deps, pull, offer);
-  return await store.transfers.receive(ctx, destinationOf(pull), {
+  return await pools.of(pull.pool).transfers.receive(ctx, destinationOf(pull), {
     offer,
     isLast,
     connect: (caller, part) => link.tunnel(caller, from, partRoute, { replica, part }),
@@ -122,7 +124,7 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
 
 async function reserve(ctx: Ctx, deps: PullDeps, transfer: ReplicaTransfer, offer: Offer): Promise<Room> {
   const replica = destinationOf(transfer);
-  const claimed = await deps.store.transfers.spaceFor(replica, offer);
+  const claimed = await deps.pools.of(replica.pool).transfers.spaceFor(replica, offer);
   return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);
 }
 

@@ -17,13 +17,15 @@ import type { VolumeDeps } from '../deps.js';
 import { isInCutover } from '../records/moving.js';
 import {
   activeReplica,
+  hasTarget,
   isControlledBy,
   isHeldExclusively,
   isRestoring,
   isShared,
+  optionsOf,
+  poolOf,
   replicaOf,
   replicaOn,
-  optionsOf,
   withActiveReplica,
 } from '../records/volume.js';
 import { replaceAttachment } from './admissions.js';
@@ -33,9 +35,9 @@ import { IdleTimes } from './idle-times.js';
 import type { StoringStep, ObservedStorage } from './plan.js';
 import { growReplica, neededBytes } from './replica-growth.js';
 
-/** What the store and the target report about a volume. */
+/** What the pool and the target report about a volume. */
 export interface StorageFacts {
-  /** Null: the store has no data of the volume. */
+  /** Null: the pool has no data of the volume. */
   readonly storedBytes: number | null;
   readonly isInTrash: boolean;
   readonly target: TargetObservation;
@@ -85,31 +87,33 @@ export class Storing {
     this.idle = new IdleTimes(deps.vsmIdleMs);
   }
 
-  /** Asks the store and the target. On a host that does not run the storing plan, there is nothing to ask. */
+  /** Asks the pool and the target. On a host that does not run the storing plan, there is nothing to ask. */
   async observe(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
-    const { node, records, store, targets } = this.#deps;
+    const { node, pools, records, targets } = this.#deps;
     if (!isControlledBy(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
     if (isShared(volume)) return this.#observeSharedPool(ctx, volume, options);
     // The record of the target can arrive later than that of the volume, because they have separate watches.
     if ((volume.status === 'creating' || isRestoring(volume)) && records.target(volume.id) === null)
       await records.fetch(ctx, volume.name);
     const replica = replicaOf(volume);
-    const [storedBytes, target] = await Promise.all([store.sizeOf(replica), targets.observe(ctx, replica)]);
-    const deleted = storedBytes === null || isRestoring(volume) ? await store.findInTrash(replica) : null;
+    const pool = pools.of(replica.pool);
+    const [storedBytes, target] = await Promise.all([pool.sizeOf(replica), targets.observe(ctx, replica)]);
+    const deleted = storedBytes === null || isRestoring(volume) ? await pool.findInTrash(replica) : null;
     return { storedBytes, isInTrash: deleted?.hasData === true, target };
   }
 
   /** Reads the records again before data is created, moved or deleted: another host may have become the controller. */
   async #observeSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
-    const { records, store } = this.#deps;
+    const { pools, records } = this.#deps;
     const replica = replicaOf(volume);
+    const pool = pools.of(replica.pool);
     const isSettled = volume.status === 'ready' && !isRestoring(volume);
     const isInPlace = isSettled && !isInCutover(volume);
     // The steps of using must not wait for the pool: each question takes long, and a pool that is down must not keep a device here.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
-    const storedBytes = await store.sizeOf(replica);
-    const isInTrash = storedBytes === null && (await store.findInTrash(replica))?.hasData === true;
+    const storedBytes = await pool.sizeOf(replica);
+    const isInTrash = storedBytes === null && (await pool.findInTrash(replica))?.hasData === true;
     if (!isSettled || isInTrash) await records.fetch(ctx, volume.name);
     return { storedBytes, isInTrash, target: NO_TARGET };
   }
@@ -171,13 +175,14 @@ export class Storing {
   }
 
   async #createReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { engine, fileSystems, node, records, store, targets, trash } = this.#deps;
+    const { engine, fileSystems, node, pools, records, targets, trash } = this.#deps;
     const replica = replicaOf(volume);
+    const pool = pools.of(replica.pool);
     rejectIfTooManyVolumes(this.#deps, volume);
-    if (!isShared(volume) && (await engine.answers(ctx))) await targets.startKeeper(ctx);
-    if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
+    if (hasTarget(volume) && (await engine.answers(ctx))) await targets.startKeeper(ctx);
+    if (records.isPoolUsed(node, replica.pool)) await pool.requireData();
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
-    const formatted = await trash.withHint(ctx, replica, () => store.create(ctx, replica, format));
+    const formatted = await trash.withHint(ctx, replica, () => pool.create(ctx, replica, format));
     // An earlier attempt may have recorded a file system that was deleted with its file.
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
   }
@@ -194,7 +199,7 @@ export class Storing {
         ? now
         : { ...withActiveReplica(now, { state: 'ready' }), status: 'ready', failure: undefined },
     );
-    if (!isShared(volume)) this.idle.note(volume.id, 'idle');
+    if (hasTarget(volume)) this.idle.note(volume.id, 'idle');
   }
 
   async #restoreReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
@@ -210,7 +215,7 @@ export class Storing {
 
   async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     await this.#markDeleting(ctx, volume);
-    await this.#deps.store.delete(replicaOf(volume));
+    await poolOf(this.#deps.pools, volume).delete(replicaOf(volume));
   }
 
   /**
@@ -219,11 +224,11 @@ export class Storing {
    * crash, the pool may be empty because the deletion had succeeded.
    */
   async #markDeleting(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { records, store } = this.#deps;
+    const { pools, records } = this.#deps;
     const { pool, state } = activeReplica(volume);
     if (state === 'creating') return;
-    if (state === 'deleting') return store.requireDisk(pool);
-    await store.requirePool(pool);
+    if (state === 'deleting') return pools.of(pool).requireDisk();
+    await pools.of(pool).requireData();
     await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
   }
 
@@ -244,7 +249,7 @@ export class Storing {
   /** Records from before a move must not leave a target on the old host. */
   async #requireDataForNewTarget({ wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
     if (volume.status === 'ready' && !observed.hasData && !observed.target.present)
-      await this.#deps.store.verify(replicaOf(volume));
+      await poolOf(this.#deps.pools, volume).verify(replicaOf(volume));
   }
 
   /** Retries with other ports: another process may have taken the port while the target did not run. */
@@ -311,7 +316,7 @@ export function rejectIfTooManyVolumes(
   action = isRestoring(volume) ? 'restored' : 'created',
 ): void {
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== volume.id).length;
-  if (others < maxVolumes || isShared(volume)) return;
+  if (others < maxVolumes || !hasTarget(volume)) return;
   throw new AppError(
     'no_space',
     `volume ${volume.name} cannot be ${action}: host ${records.nodeName(node)} stores ` +
@@ -354,8 +359,7 @@ function isTargetUpToDate(
   mayRest: boolean,
 ): boolean {
   const { targets } = deps;
-  // It needs no target.
-  if (isShared(wanted.volume)) return true;
+  if (!hasTarget(wanted.volume)) return true;
   if (wanted.target === null || hasOutdatedAddress(deps, wanted.volume)) return false;
   const matches = targets.matches(targetSpec(wanted, wanted.attachment), target, mayRest);
   // The next container may use the data directly again, so a call does not wait for the target to start.

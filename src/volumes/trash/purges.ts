@@ -8,7 +8,8 @@
  * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/pools/pool.js';
+import type { ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type DeletionMark, records as codecs } from '../../cluster/state/records.js';
@@ -21,8 +22,7 @@ import type { EarlyDeletions } from './early-deletions.js';
 export interface PurgesDeps {
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly store: Store;
-  readonly isSharedPool: (pool: string) => boolean;
+  readonly pools: Pools;
 }
 
 /** Purges one volume for a pool that needs space. Returns false if the data stays, so that the caller can go on with the next one. */
@@ -58,7 +58,9 @@ export class Purges {
    * @throws LostDataError if it was purged
    */
   takeOut(ctx: Ctx, replica: ReplicaKey): Promise<void> {
-    return this.#locks.run(replica.volumeId, ctx.signal, () => this.#deps.store.restore(replica));
+    return this.#locks.run(replica.volumeId, ctx.signal, () =>
+      this.#deps.pools.of(replica.pool).restore(replica),
+    );
   }
 
   /**
@@ -84,7 +86,7 @@ export class Purges {
         hasEtcd = false;
       }
       // In a shared pool, a host that still has etcd may be restoring the volume.
-      return this.#deps.isSharedPool(replica.pool) ? null : early;
+      return this.#deps.pools.of(replica.pool).hasHost ? early : null;
     };
     return async (data) => {
       const wasRestorable = this.#deps.records.trash.get(data.volumeId)?.deletion.isPurging === false;
@@ -139,9 +141,13 @@ export class Purges {
 
   /** Allows the restore of data that has survived a purge. Otherwise a pool that is read-only for a while would lose its whole trash. */
   async #unmark(ctx: Ctx, replica: ReplicaKey): Promise<void> {
-    const { records, store } = this.#deps;
+    const { pools, records } = this.#deps;
     const known = records.trash.get(replica.volumeId);
-    if (known?.deletion.isPurging !== true || (await store.findInTrash(replica))?.hasData !== true) return;
+    if (
+      known?.deletion.isPurging !== true ||
+      (await pools.of(replica.pool).findInTrash(replica))?.hasData !== true
+    )
+      return;
     const deletion = { ...known.deletion, isPurging: false, cause: undefined };
     await records.trash.write(withDeadline(ctx, MARK_MS), known, known.volume, deletion);
   }
@@ -152,7 +158,7 @@ export class Purges {
     await failPoint('before purge');
     const isDeleted = await this.#locks.run(volumeId, ctx.signal, async () => {
       if (this.wantedIds().has(volumeId)) return false;
-      await this.#deps.store.purge(replica);
+      await this.#deps.pools.of(replica.pool).purge(replica);
       return true;
     });
     if (isDeleted) await failPoint('after purge');

@@ -3,7 +3,8 @@
  * of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
-import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
+import type { ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
+import type { PoolScope } from '../../dataplane/pools/pools.js';
 import { asObject, parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { type DeletionMark, records as codecs } from '../../cluster/state/records.js';
@@ -13,7 +14,7 @@ import type { Expiry, Stay } from './expiry.js';
 import type { Purges, PurgesDeps } from './purges.js';
 
 /** What the check works with. */
-export interface TidyingDeps extends Omit<PurgesDeps, 'isSharedPool'> {
+export interface TidyingDeps extends PurgesDeps {
   readonly purges: Purges;
   readonly expiry: Expiry;
 }
@@ -97,15 +98,16 @@ export class Tidying {
 
   /** Reads the data again: since the list was made, a user may have restored the volume and removed it once more. */
   async #tidyData(ctx: Ctx, replica: ReplicaKey): Promise<void> {
-    const { purges, store } = this.#deps;
-    const data = await store.findInTrash(replica);
+    const { pools, purges } = this.#deps;
+    const pool = pools.of(replica.pool);
+    const data = await pool.findInTrash(replica);
     if (data === null) return;
     if (!this.#isDue(data)) return this.#record(ctx, data);
-    const before = await store.diskOf(data.pool);
+    const before = await pool.disk();
     const why = data.hasData ? 'its time was over' : 'its data was missing';
     // Otherwise the pool would purge the next volume for space that is about to return.
     if (await purges.purge(ctx, data, why))
-      await store.awaitRelease(ctx, data.pool, { before, purgedBytes: data.allocatedBytes });
+      await pool.awaitRelease(ctx, { before, purgedBytes: data.allocatedBytes });
   }
 
   async #record(ctx: Ctx, data: TrashedReplica): Promise<void> {
@@ -133,18 +135,19 @@ export class Tidying {
   }
 
   async #isGone(known: DeletedVolume): Promise<boolean> {
-    const { expiry, purges, store } = this.#deps;
+    const { expiry, pools, purges } = this.#deps;
     const replica = replicaOf(known.volume);
-    if ((await store.findInTrash(replica)) !== null) return false;
+    const pool = pools.of(replica.pool);
+    if ((await pool.findInTrash(replica)) !== null) return false;
     if (purges.stillRecorded.has(replica.volumeId)) return true;
     if (known.deletion.isPurging) {
-      await store.requireDisk(replica.pool);
+      await pool.requireDisk();
       return true;
     }
     // The records are older than a restore of this volume. The user needs this one to restore it again.
-    if ((await store.sizeOf(replica)) !== null) return false;
+    if ((await pool.sizeOf(replica)) !== null) return false;
     // An empty pool may lack its disk.
-    if (expiry.leftMs(stayOf(known)) > 0) await store.requirePool(replica.pool);
+    if (expiry.leftMs(stayOf(known)) > 0) await pool.requireData();
     return true;
   }
 }

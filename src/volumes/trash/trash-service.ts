@@ -6,6 +6,7 @@
  * undoes a failed create, ever applies to it.
  */
 import { type Ctx, withDeadline } from '../../context.js';
+import { scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
@@ -13,10 +14,9 @@ import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import {
-  activeReplica,
   isRestoring,
-  isShared,
   parseVolumeName,
+  poolOf,
   storingNode,
   withActiveReplica,
   withController,
@@ -138,14 +138,15 @@ export class TrashService {
 
   /** If the host with the data is unavailable, it deletes the data when it is back. */
   async #purge(ctx: Ctx, volumeId: string): Promise<void> {
-    const { liveness, node, records, store, trash } = this.#deps;
+    const { liveness, node, pools, records, trash } = this.#deps;
     const deleted = await records.trash.fetch(ctx, volumeId);
     if (deleted === null) return;
     const { name } = deleted.volume;
     const host = storingNode(deleted.volume) ?? node;
-    if (host === node) await store.requireDisk(activeReplica(deleted.volume).pool);
+    const pool = poolOf(pools, deleted.volume);
+    if (host === node) await pool.requireDisk();
     await this.#markPurging(ctx, deleted);
-    if (host === node) await trash.tidy(ctx, isShared(deleted.volume) ? 'all' : 'host');
+    if (host === node) await trash.tidy(ctx, scopeOf(pool));
     while (records.trash.get(volumeId) !== null && !isUnavailable(liveness, host)) {
       if (ctx.signal.aborted) {
         const text = `host ${records.nodeName(host)} has not deleted the data of volume ${name} yet: it keeps trying`;

@@ -9,13 +9,14 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
-import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
+import type { Replica, ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
+import { type PoolScope, scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { records as codecs, type VolumeRecord } from '../../cluster/state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
-import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
+import { isStoredOn, poolOf, replicaOf } from '../records/volume.js';
 import { RecentWrites } from '../space/recent-writes.js';
 import { isDuplicateNode } from '../volume-errors.js';
 import { trashHint } from './deleted-volumes.js';
@@ -56,12 +57,12 @@ export class Trash {
   #pools = new Set<string>();
 
   constructor(deps: TrashDeps) {
-    const { node, paths, records, store } = deps;
+    const { node, paths, pools, records } = deps;
     this.#deps = deps;
     this.#expiry = new Expiry(deps.trashKeepMs, paths.view(paths.trashAges));
     this.earlyDeletions = new EarlyDeletions(records.trash, paths.view(paths.earlyDeletions));
     this.#purges = new Purges(deps, this.earlyDeletions);
-    this.#tidying = new Tidying({ node, records, store, purges: this.#purges, expiry: this.#expiry });
+    this.#tidying = new Tidying({ node, records, pools, purges: this.#purges, expiry: this.#expiry });
   }
 
   /** Returns the pools of this host that have something in their trash, from memory. */
@@ -85,7 +86,7 @@ export class Trash {
    */
   async put(volume: VolumeRecord): Promise<void> {
     const { pool } = replicaOf(volume);
-    if (!isShared(volume)) this.#pools.add(pool);
+    if (!this.#deps.pools.of(pool).isRemote) this.#pools.add(pool);
     if (await this.#tryPut(volume)) return;
     const text = `volume ${volume.name} waits for its move to the trash, because pool ${pool} is full: free some space there, or delete it for good with "docker openebs volume rm --now ${volume.name}"`;
     throw new AppError('no_space', text);
@@ -93,22 +94,22 @@ export class Trash {
 
   /** Returns false if the pool is too full. */
   async #tryPut(volume: VolumeRecord): Promise<boolean> {
-    const { store } = this.#deps;
     const replica = replicaOf(volume);
+    const pool = this.#deps.pools.of(replica.pool);
     try {
-      await store.trash(replica, codecs.volume.encode(volume));
+      await pool.trash(replica, codecs.volume.encode(volume));
       return true;
     } catch (reason) {
       if (!hasCode(reason, 'no_space')) throw reason;
-      // The store may have failed after it had moved the data.
-      return (await store.sizeOf(replica)) === null;
+      // The pool may have failed after it had moved the data.
+      return (await pool.sizeOf(replica)) === null;
     }
   }
 
   /** Moves the record of a volume after its data. If there was no data to keep, it deletes the record. */
   async record(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { records, store } = this.#deps;
-    const data = await store.findInTrash(replicaOf(volume));
+    const { pools, records } = this.#deps;
+    const data = await poolOf(pools, volume).findInTrash(replicaOf(volume));
     if (data === null) return records.delete(ctx, volume);
     const now = records.volume(volume.name);
     // Meanwhile a user may have asked to skip the trash. The next plan then deletes the data.
@@ -130,16 +131,18 @@ export class Trash {
    * @param replica with the size that it gets
    */
   async withHint<T>(ctx: Ctx, replica: Replica, work: () => Promise<T>): Promise<T> {
-    const { store } = this.#deps;
+    const { pools } = this.#deps;
     const { pool, isThick, sizeBytes } = replica;
     // `work` explains a pool that cannot be read.
-    const diskId = isThick ? ((await store.diskOf(pool).catch(() => null))?.id ?? pool) : null;
+    const diskId = isThick ? ((await this.#findDisk(pool))?.id ?? pool) : null;
     try {
       return await (diskId === null ? work() : this.#thickLocks.run(diskId, ctx.signal, work));
     } catch (cause) {
       if (!hasCode(cause, 'no_space')) throw cause;
-      const disk = await store.diskOf(pool);
-      const bytes = isThick ? sizeBytes - ((await store.usage(replica))?.allocatedBytes ?? 0) : 0;
+      const disk = await pools.of(pool).disk();
+      const bytes = isThick
+        ? sizeBytes - ((await pools.of(replica.pool).usage(replica))?.allocatedBytes ?? 0)
+        : 0;
       const hint = await this.hint(pool, reserveOf(disk) + bytes - disk.freeBytes);
       throw new AppError('no_space', cause.message + hint, { cause });
     } finally {
@@ -163,7 +166,7 @@ export class Trash {
    */
   async reclaim(ctx: Ctx, pool: string, demand: Demand): Promise<boolean> {
     try {
-      const disk = await this.#deps.store.diskOf(pool);
+      const disk = await this.#deps.pools.of(pool).disk();
       if (demand.bytesOn(disk, Infinity) <= 0) return false;
       const purging = this.#purgeLocks.run(disk.id, ctx.signal, () => this.#reclaim(ctx, pool, demand));
       return await unlessAborted(purging, ctx.signal);
@@ -174,12 +177,12 @@ export class Trash {
   }
 
   async #reclaim(ctx: Ctx, pool: string, demand: Demand): Promise<boolean> {
-    const { store } = this.#deps;
+    const { pools } = this.#deps;
     const left = new Set(await this.#trashOnDiskOf(pool));
     const purge = this.#purges.urgently(ctx, demand.why);
     let rounds = 0;
     while (left.size > 0 && !ctx.signal.aborted) {
-      const before = await store.diskOf(pool);
+      const before = await pools.of(pool).disk();
       // ext4 shows no free space until it has the blocks for root back, so a round can end without a visible gain.
       if (rounds >= ROUNDS && before.freeBytes > 0) break;
       const chosen = chooseForPurge([...left], demand.bytesOn(before, bytesOf([...left])));
@@ -191,7 +194,7 @@ export class Trash {
       }
       if (purged.length === 0) continue;
       // To wait after each volume would be too slow for a trash of many small ones.
-      await store.awaitRelease(ctx, pool, { before, purgedBytes: bytesOf(purged) });
+      await pools.of(pool).awaitRelease(ctx, { before, purgedBytes: bytesOf(purged) });
       rounds += 1;
     }
     return rounds > 0;
@@ -199,14 +202,28 @@ export class Trash {
 
   /** The oldest comes first. Several pools can share one disk. */
   async #trashOnDiskOf(pool: string): Promise<TrashedReplica[]> {
-    const { isSharedPool, store } = this.#deps;
-    const { id } = await store.diskOf(pool);
-    const all = await store.listTrash(isSharedPool(pool) ? 'all' : 'host');
+    const { pools } = this.#deps;
+    const { id } = await pools.of(pool).disk();
+    const all = await this.#list(scopeOf(pools.of(pool)));
     const sharing = new Set<string>();
     for (const other of new Set(all.map((data) => data.pool)))
-      if ((await store.diskOf(other).catch(() => null))?.id === id) sharing.add(other);
+      if ((await this.#findDisk(other))?.id === id) sharing.add(other);
     const wanted = this.#purges.wantedIds();
     return all.filter((data) => sharing.has(data.pool) && !wanted.has(data.volumeId));
+  }
+
+  /** The oldest comes first. */
+  async #list(scope: PoolScope): Promise<TrashedReplica[]> {
+    const all = await this.#deps.pools.collect(scope, (pool) => pool.listTrash());
+    return all.sort((one, other) => one.deletedAtMs - other.deletedAtMs);
+  }
+
+  /** Returns null if the pool cannot be read. */
+  #findDisk(pool: string): Promise<PoolDisk | null> {
+    return this.#deps.pools
+      .of(pool)
+      .disk()
+      .catch(() => null);
   }
 
   /** Acts at once when a user on another host asks for a purge. */
@@ -221,15 +238,15 @@ export class Trash {
 
   /** Purges what is due, and corrects the records. A timer calls it. Never throws: the next call retries. */
   async tidy(ctx: Ctx, scope: PoolScope = 'all'): Promise<void> {
-    const { isBeingTakenDown, isSharedPool, records, store } = this.#deps;
+    const { isBeingTakenDown, pools, records } = this.#deps;
     if (isBeingTakenDown?.() === true || isDuplicateNode(this.#deps)) return;
-    const stored = await store.listTrash(scope);
-    const pools = new Set(stored.map(({ pool }) => pool));
-    this.#pools = new Set([...pools].filter((pool) => !isSharedPool(pool)));
+    const stored = await this.#list(scope);
+    const names = new Set(stored.map(({ pool }) => pool));
+    this.#pools = new Set([...names].filter((name) => !pools.of(name).isRemote));
     // What is due goes first, because its space may be enough.
     if (records.current) await this.#tidying.run(ctx, stored, scope);
-    for (const pool of pools) {
-      const disk = await store.diskOf(pool).catch(() => null);
+    for (const pool of names) {
+      const disk = await this.#findDisk(pool);
       if (disk !== null) await this.relieve(ctx, pool, disk);
     }
     void this.earlyDeletions.deliver();

@@ -68,7 +68,7 @@ async function retryLater(ctx: Ctx, what: string, work: (limited: Ctx) => Promis
 /** Deletes the files of a volume that this host did not create in time. Returns false if files remain. */
 function deleteAbandoned(
   ctx: Ctx,
-  { node, records, store, targets, work }: ServiceDeps,
+  { node, pools, records, targets, work }: ServiceDeps,
   { id, name, pool }: { readonly id: string; readonly name: string; readonly pool: string },
 ): Promise<boolean> {
   return retryLater(
@@ -76,7 +76,7 @@ function deleteAbandoned(
     `delete the files of volume ${name}, which was not created in time`,
     async (limited) => {
       // If the pool's disk is not mounted yet, the files would wrongly count as deleted.
-      if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
+      if (records.isPoolUsed(node, pool)) await pools.of(pool).requireData();
       // This host may still be creating it.
       await work.locks.run(limited, name, async () => {
         // If etcd was restored from an older state backup, its records may not show that a host has used the volume.
@@ -86,7 +86,7 @@ function deleteAbandoned(
             `the files of volume ${name} are kept: it was attached to a host, so it may contain data`,
           );
         await targets.remove(limited, id);
-        await store.delete({ pool, volumeId: id });
+        await pools.of(pool).delete({ pool, volumeId: id });
       });
       ctx.log.info({ volume: name }, 'deleted the files of a volume that this host did not create in time');
     },

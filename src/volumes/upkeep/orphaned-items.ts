@@ -12,7 +12,7 @@ import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { type RoleContainers, targetName, parseRoleName } from '../../dataplane/roles/role-container.js';
 import { COPY_OUT } from '../../dataplane/pools/file/identity.js';
 import { BACKING_FILE, movedDirectory, snapshotsDirectory } from '../../dataplane/pools/file/layout.js';
-import type { Store } from '../../dataplane/pools/pool.js';
+import type { Pools } from '../../dataplane/pools/pools.js';
 import type { Targets } from '../../dataplane/vsm/targets.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';
@@ -46,9 +46,8 @@ export interface OrphanedItemDeps {
     readonly trash: Pick<TrashRecords, 'get'>;
   };
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  readonly isSharedPool: (pool: string) => boolean;
   readonly access: Pick<Access, 'list'>;
-  readonly store: Pick<Store, 'list' | 'moveMarks'>;
+  readonly pools: Pools;
   readonly targets: Pick<Targets, 'observe'>;
   readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
 }
@@ -65,9 +64,9 @@ export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promi
 }
 
 /** Finds the old data of moved volumes that this host does not delete by itself (services/moves/remains.ts). */
-async function lastCopies({ paths, records, store }: OrphanedItemDeps): Promise<OrphanedItem[]> {
+async function lastCopies({ paths, pools, records }: OrphanedItemDeps): Promise<OrphanedItem[]> {
   // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
-  return (await store.moveMarks.list('host')).flatMap((moved) => {
+  return (await pools.collect('host', (pool) => pool.listMoved())).flatMap((moved) => {
     const { volumeId } = moved;
     const volume = records.trash.get(volumeId)?.volume ?? records.volumes().find(({ id }) => id === volumeId);
     const host = volume ? storingNode(volume) : records.readableTarget(volumeId)?.node;
@@ -89,10 +88,11 @@ async function orphanedFiles({ hostPathOf, paths }: OrphanedItemDeps): Promise<O
 }
 
 async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
-  const { access, store, records } = deps;
+  const { access, pools, records } = deps;
   const orphanedItems: OrphanedItem[] = [];
   const used = new Set(await access.list());
-  for (const { pool, volumeId: id, location: what } of await store.list()) {
+  const stored = await pools.collect('all', (pool) => pool.list());
+  for (const { pool, volumeId: id, location: what } of stored) {
     const misplaced = explainMisplaced(deps, pool, id);
     if (misplaced !== null) orphanedItems.push({ what, ...misplaced });
     if (!records.hasRecordOf(id))
@@ -110,12 +110,12 @@ function explainMisplaced(
   pool: string,
   id: string,
 ): Omit<OrphanedItem, 'what'> | null {
-  const { isSharedPool, liveness, node, records } = deps;
+  const { liveness, node, pools, records } = deps;
   const target = records.readableTarget(id);
   if (target === null || isOtherReplica(records.readableVolume(target.volume), { node, pool, id }))
     return null;
   const host = records.nodeName(target.node);
-  if (!isSharedPool(pool))
+  if (pools.of(pool).hasHost)
     return target.node === node ? null : ofFormerNode(target, host, !isUnavailable(liveness, target.node));
   return {
     why: `is what a move has left of volume ${target.volume}, which host ${host} stores`,
@@ -152,7 +152,7 @@ async function hintFor(
   if (deleted)
     return `data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: docker openebs volume restore ${id}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
-  if (deps.isSharedPool(pool))
+  if (!deps.pools.of(pool).hasHost)
     return (
       `RBD image of a volume without a record. To use it again: docker openebs volume import NAME --rbd-image ${path.basename(what)} ` +
       `-o pool=${pool}. To delete it, import it, and remove that volume`

@@ -22,10 +22,11 @@ import type { VolumeDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import {
   initiatorIqn,
-  newAttachmentRecord,
-  replicaOf,
-  isStoredOn,
   isHeldByOperation,
+  isStoredOn,
+  newAttachmentRecord,
+  poolOf,
+  replicaOf,
 } from '../records/volume.js';
 import {
   rejectIfDuplicateNode,
@@ -298,11 +299,11 @@ export function attachDevice(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): 
 /** Retries while the target holds the lock: it may have started with its previous spec. */
 async function attachHere(
   ctx: Ctx,
-  { access, protection, store, targets }: VolumeDeps,
+  { access, pools, protection, targets }: VolumeDeps,
   wanted: WantedVolume,
 ): Promise<void> {
   // Reports a missing or damaged file clearly, unlike the kernel's error.
-  await store.verify(replicaOf(wanted.volume));
+  await poolOf(pools, wanted.volume).verify(replicaOf(wanted.volume));
   const deadline = performance.now() + LOCK_MS;
   for (;;) {
     try {

@@ -9,7 +9,7 @@ import type { ConvergeSituation } from '../converge/situation.js';
 import { deviceSpec, requirePlanned } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { withGrownFileSystem } from '../records/growth.js';
-import { activeReplica, isReachableFrom } from '../records/volume.js';
+import { activeReplica, isReachableFrom, poolOf } from '../records/volume.js';
 import { queryPoolSpace } from '../space/pool-query.js';
 
 /** A mount needs no etcd, so it waits only this long for the record of a growth. */
@@ -117,7 +117,7 @@ async function giveUpOfflineGrowth(
  * @throws if the pool is full or has failed
  */
 export async function requirePoolForRepair(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
-  if (isReachableFrom(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
+  if (isReachableFrom(volume, deps.node)) await poolOf(deps.pools, volume).requireSpace();
   await rejectFullPool(ctx, deps, volume);
 }
 

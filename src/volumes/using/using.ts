@@ -9,7 +9,7 @@ import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/s
 import { type WantedVolume, requirePlanned, deviceSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { mustGrowMounted } from '../records/growth.js';
-import { activeReplica, replicaOf, optionsOf, isShared, isStoredOn } from '../records/volume.js';
+import { activeReplica, hasTarget, isStoredOn, optionsOf, replicaOf } from '../records/volume.js';
 import { rethrowWithPoolProblem } from '../storing/data-problems.js';
 import { explainTimeout } from '../volume-errors.js';
 import { acquireDirectAttachment, acquireAttachment, attachDevice } from './attach.js';
@@ -176,12 +176,14 @@ export class Using {
   /** The data may be an old copy, or in the middle of a rollback. */
   async #verifyShared(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
-    await unlessAborted(this.#deps.store.verify(replica), ctx.signal).catch((reason: unknown) => {
-      throw explainTimeout(
-        reason,
-        `Ceph pool ${replica.pool} does not answer in time: run "docker openebs status"`,
-      );
-    });
+    await unlessAborted(this.#deps.pools.of(replica.pool).verify(replica), ctx.signal).catch(
+      (reason: unknown) => {
+        throw explainTimeout(
+          reason,
+          `Ceph pool ${replica.pool} does not answer in time: run "docker openebs status"`,
+        );
+      },
+    );
   }
 
   async #releaseAttachment(ctx: Ctx, { wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
@@ -273,7 +275,7 @@ export function chooseAccess(
   device: Device,
 ): AccessKind {
   if (device.state !== 'absent') return device.kind;
-  if (isShared(volume)) return 'shared';
+  if (!hasTarget(volume)) return 'shared';
   const isHere = isStoredOn(volume, node);
   return isHere && accessMode === 'auto' && volume.access !== 'iscsi' ? 'direct' : 'iscsi';
 }

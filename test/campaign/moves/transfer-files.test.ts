@@ -20,9 +20,8 @@ import {
   prepare,
   pull,
   pullThrough,
-  store,
+  pools,
   take,
-  transfers,
   write,
   writeAt,
 } from '../../support/transfer-pools.js';
@@ -36,7 +35,7 @@ it.each(['ext4', 'xfs', 'btrfs'])('on %s, what snapshots have in common travels 
   write(move, 4 * KIB, 2 * MIB);
   expect((await pull(move, true)).sentBytes).toBe(4 * MIB + 2 * CHUNK);
   await expectTransferred(move, ['a', 'b']);
-  const { sharedBytes } = await store.claims.count(move.moved);
+  const { sharedBytes } = await pools.of(move.moved.pool).claims.count(move.moved);
   expect(sharedBytes).toBe(pool === 'ext4' ? 0 : 4 * MIB - 4 * KIB);
   if (pool === 'btrfs') expect(run('lsattr', host.fileOf(move.moved))).toMatch(/^\S*C/);
 });
@@ -50,7 +49,7 @@ it('a thick volume gets all of its blocks for itself, and keeps those that becom
   await pull(move, true);
   await expectTransferred(move, ['a']);
   expect(allocatedBytes(move.moved)).toBeGreaterThanOrEqual(move.source.sizeBytes);
-  expect((await store.claims.count(move.moved)).sharedBytes).toBe(0);
+  expect((await pools.of(move.moved.pool).claims.count(move.moved)).sharedBytes).toBe(0);
 });
 
 it('the last pass keeps writers away while it reads, and reads back past the page cache', async () => {
@@ -81,7 +80,7 @@ it('a pool without room refuses before the pass, and a pass stops before the res
   const move = await prepare('ext4');
   write(move, 12 * MIB);
   const filler = join(host.directoryOf('ext4'), 'filler');
-  const disk = await store.diskOf('ext4');
+  const disk = await pools.of('ext4').disk();
   run('fallocate', '--length', String(disk.freeBytes - reserveOf(disk) - 5 * MIB), filler);
   onTestFinished(() => {
     fs.rmSync(filler, { force: true });
@@ -89,9 +88,9 @@ it('a pool without room refuses before the pass, and a pass stops before the res
   await expect(pull(move, false)).rejects.toThrow(
     /^cannot move volume db: pool ext4 needs .* more free space, to have room for a copy of 12/,
   );
-  expect(await transfers.list()).toEqual([]);
+  expect(await pools.collect('all', (pool) => pool.listIncoming())).toEqual([]);
   await expect(pullThrough(move, ignore)).rejects.toMatchObject({ code: 'no_space' });
-  expect((await store.diskOf('ext4')).freeBytes).toBeGreaterThanOrEqual(reserveOf(disk) - CHUNK);
+  expect((await pools.of('ext4').disk()).freeBytes).toBeGreaterThanOrEqual(reserveOf(disk) - CHUNK);
   fs.rmSync(filler);
   await pull(move, true);
   await expectTransferred(move);
@@ -117,11 +116,11 @@ it('a failure at any step loses nothing, and the next call completes the move', 
     });
   }
   await complete(() => pull(move, true));
-  await complete(() => host.startStore().transfers.adopt(ctx, move.moved));
+  await complete(() => host.startPools().of(move.moved.pool).transfers.adopt(ctx, move.moved));
   expect([...failed]).toEqual(
     expect.arrayContaining(['before description of received snapshot', 'after adoption of data']),
   );
-  await host.startStore().maintain(ctx, move.moved);
+  await host.startPools().of(move.moved.pool).maintain(ctx, move.moved);
   await expectTransferred(move, ['a']);
 });
 
@@ -133,8 +132,10 @@ it('a discard after an interrupted adoption keeps the snapshots', async () => {
   hookFailPoints((point) =>
     point === 'after adoption of data' ? Promise.reject(new Error(point)) : undefined,
   );
-  await expect(transfers.adopt(ctx, move.moved)).rejects.toThrow('after adoption of data');
-  await transfers.discard(move.moved);
+  await expect(pools.of(move.moved.pool).transfers.adopt(ctx, move.moved)).rejects.toThrow(
+    'after adoption of data',
+  );
+  await pools.of(move.moved.pool).transfers.discard(move.moved);
   await expectTransferred(move, ['a']);
 });
 
@@ -144,19 +145,21 @@ it('refuses to offer a replica with copies that would not travel', async () => {
   const snapshot = join(host.directoryOf('old'), `snapshots-${move.source.volumeId}`, 'first');
   run('cp', '-a', snapshot, `${snapshot}~`);
   run('cp', host.fileOf(move.source), `${host.fileOf(move.source)}.bak`);
-  await expect(transfers.offer(ctx, move.source)).rejects.toThrow(/disk\.img\.bak.*first~/);
+  await expect(pools.of(move.source.pool).transfers.offer(ctx, move.source)).rejects.toThrow(
+    /disk\.img\.bak.*first~/,
+  );
 });
 
 it('leaves the private copy of a backup alone when the volume moves away and back', async () => {
   const move = await prepare('xfs');
   const { source, moved } = move;
-  await store.snapshots.capture(ctx, source, 'backup', ignore);
-  await using copy = await store.snapshots.keepPrivate(ctx, source, 'backup', undefined);
+  await pools.of(source.pool).snapshots.capture(ctx, source, 'backup', ignore);
+  await using copy = await pools.of(source.pool).snapshots.keepPrivate(ctx, source, 'backup', undefined);
   for (const way of [move, { source: moved, moved: { ...source, generation: 3 } }]) {
     await pull(way, true);
-    await store.moveMarks.mark(way.source, { ...way.moved, node: 'two' });
-    await transfers.adopt(ctx, way.moved);
-    await store.moveMarks.delete(way.source);
+    await pools.of(way.source.pool).moveMarks.mark(way.source, { ...way.moved, node: 'two' });
+    await pools.of(way.moved.pool).transfers.adopt(ctx, way.moved);
+    await pools.of(way.source.pool).moveMarks.delete(way.source);
     expect(fs.readdirSync(host.directoryOf('old'))).toContain(basename(dirname(copy.file)));
   }
 });

@@ -1,8 +1,9 @@
-/** The snapshots of the file store under faults of their pool: real file systems and the real keeper, without an engine. */
+/** The snapshots of a file pool under faults of their pool: real file systems and the real keeper, without an engine. */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Replica, Store } from '../../../src/dataplane/pools/pool.js';
+import type { Replica } from '../../../src/dataplane/pools/pool.js';
+import type { Pools } from '../../../src/dataplane/pools/pools.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../../contract/snapshots-contract.js';
 import { waitFor } from '../../support/exec.js';
@@ -18,25 +19,25 @@ afterEach(() => {
 
 /** A plugin with one pool and one volume. */
 interface Plugin {
-  readonly store: Store;
+  readonly pools: Pools;
   readonly replica: Replica;
 }
 
 function startPlugin(pool: string): Plugin {
   const replica = { pool, volumeId: 'v111111111', sizeBytes: 8 * MIB, generation: 1, isThick: false };
-  return { store: host.startStore(), replica };
+  return { pools: host.startPools(), replica };
 }
 
 async function createVolume(pool: string, type: PoolFileSystem): Promise<Plugin> {
   host.addPool(pool, type);
   const plugin = startPlugin(pool);
-  await plugin.store.create(ctx, plugin.replica, () => Promise.resolve(false));
+  await plugin.pools.of(plugin.replica.pool).create(ctx, plugin.replica, () => Promise.resolve(false));
   return plugin;
 }
 
-async function take({ store, replica }: Plugin, name: string): Promise<void> {
-  await store.snapshots.capture(ctx, replica, name, ignore);
-  await store.snapshots.commit(ctx, replica, labelOf(name));
+async function take({ pools, replica }: Plugin, name: string): Promise<void> {
+  await pools.of(replica.pool).snapshots.capture(ctx, replica, name, ignore);
+  await pools.of(replica.pool).snapshots.commit(ctx, replica, labelOf(name));
 }
 
 const cloneOf = (replica: Replica): Replica => ({ ...replica, volumeId: 'v222222222' });
@@ -45,11 +46,11 @@ const unfinishedIn = (pool: string) =>
   fs.readdirSync(host.directoryOf(pool)).filter((name) => name.startsWith('unfinished-'));
 
 /** Returns the content of the volume, of its clone and of each snapshot. */
-async function contentsOf({ store, replica }: Plugin): Promise<Record<string, string>> {
+async function contentsOf({ pools, replica }: Plugin): Promise<Record<string, string>> {
   const contents: Record<string, string> = {};
   for (const [name, one] of Object.entries({ volume: replica, clone: cloneOf(replica) }))
-    if ((await store.sizeOf(one)) !== null) contents[name] = host.read(one);
-  for (const { name } of await store.snapshots.list(replica))
+    if ((await pools.of(one.pool).sizeOf(one)) !== null) contents[name] = host.read(one);
+  for (const { name } of await pools.of(replica.pool).snapshots.list(replica))
     contents[`@${name}`] = readText(join(snapshotsOf(replica), name, 'disk.img'));
   return contents;
 }
@@ -63,21 +64,23 @@ const BEFORE = { volume: 'new', '@a': 'old' };
 const changes: Record<string, Change> = {
   snapshot: { act: (plugin) => take(plugin, 'b'), after: { ...BEFORE, '@b': 'new' } },
   deletion: {
-    act: ({ store, replica }) => store.snapshots.delete(ctx, replica, 'a'),
+    act: ({ pools, replica }) => pools.of(replica.pool).snapshots.delete(ctx, replica, 'a'),
     after: { volume: 'new' },
   },
   rollback: {
-    async act({ store, replica }) {
+    async act({ pools, replica }) {
       const rollback = { name: 'a', kept: labelOf('kept'), progress: ignore };
-      const generation = await store.snapshots.rollBack(ctx, replica, rollback);
+      const generation = await pools.of(replica.pool).snapshots.rollBack(ctx, replica, rollback);
       expect(generation).toBe(2);
-      await store.verify({ ...replica, generation });
+      await pools.of(replica.pool).verify({ ...replica, generation });
     },
     after: { volume: 'old', '@a': 'old', '@kept': 'new' },
   },
   clone: {
-    act: ({ store, replica }) =>
-      store.snapshots.clone(ctx, cloneOf(replica), { origin: replica, name: 'a', progress: ignore }),
+    act: ({ pools, replica }) =>
+      pools
+        .of(cloneOf(replica).pool)
+        .snapshots.clone(ctx, cloneOf(replica), { origin: replica, name: 'a', progress: ignore }),
     after: { ...BEFORE, clone: 'old' },
   },
 };
@@ -104,7 +107,7 @@ async function crashAt(
     run('xfs_io', '-x', ...commands.flatMap((command) => ['-c', command]), host.directoryOf(pool));
   const passed: string[] = [];
   const plugin = startPlugin(pool);
-  await plugin.store.verify(plugin.replica);
+  await plugin.pools.of(plugin.replica.pool).verify(plugin.replica);
   hookFailPoints((point) => {
     if (passed.length > number || passed.push(point) <= number) return undefined;
     stop();
@@ -124,7 +127,7 @@ async function crashAt(
   const allowed = isComplete ? [after] : [BEFORE, after];
   const found = await contentsOf(next);
   expect(allowed, where).toContainEqual(found);
-  await next.store.maintain(ctx, next.replica);
+  await next.pools.of(next.replica.pool).maintain(ctx, next.replica);
   const directories = Object.keys(found).filter((name) => name.startsWith('@'));
   await waitFor('nothing is left over', () => {
     expect(fs.readdirSync(snapshotsOf(next.replica)), where).toHaveLength(directories.length);
@@ -166,17 +169,24 @@ async function freezeDuringCapture(pool: string) {
   const { replica } = await createVolume(pool, 'ext4');
   host.write(replica, 'data');
   let copies = 0;
-  const store = host.startStore((job) => {
+  const pools = host.startPools((job) => {
     if (job !== 'erase' && ++copies === 1) run('fsfreeze', '-f', host.directoryOf(pool));
   });
-  const failure = store.snapshots.capture(ctx, replica, 'a', ignore).catch((reason: unknown) => reason);
+  const failure = pools
+    .of(replica.pool)
+    .snapshots.capture(ctx, replica, 'a', ignore)
+    .catch((reason: unknown) => reason);
   await waitFor('the keeper copies', () => host.hasJob('duplicate'));
-  return { store, replica, failure };
+  return { pools, replica, failure };
 }
 
 async function expectRecovery(plugin: Plugin): Promise<void> {
-  const { store, replica } = plugin;
-  const isClean = () => store.maintain(ctx, replica).then(() => unfinishedIn(replica.pool).length === 0);
+  const { pools, replica } = plugin;
+  const isClean = () =>
+    pools
+      .of(replica.pool)
+      .maintain(ctx, replica)
+      .then(() => unfinishedIn(replica.pool).length === 0);
   // The pool counts as stuck until the plugin has got the answers to its last probes.
   await waitFor('the copy is gone', isClean, { ignoreErrors: true });
   await waitFor('the pool answers', () => take(plugin, 'b').then(() => true), { ignoreErrors: true });
@@ -188,7 +198,7 @@ it('a copy in a pool that freezes ends with an error, and no thread of the plugi
   try {
     expect(String(await plugin.failure)).toMatch(/pool frozen does not answer/);
     await expect(take(plugin, 'a')).rejects.toThrow(/pool frozen does not answer/);
-    expect(await plugin.store.snapshots.list(plugin.replica)).toEqual([]);
+    expect(await plugin.pools.of(plugin.replica.pool).snapshots.list(plugin.replica)).toEqual([]);
     const threads = fs.readdirSync('/proc/self/task');
     const waits = threads.map((id) => fs.readFileSync(`/proc/self/task/${id}/wchan`, 'utf8'));
     expect(waits.filter((wait) => wait.includes('percpu_rwsem'))).toEqual([]);
@@ -202,11 +212,14 @@ it('a deletion returns while the keeper still erases, which it finishes in the b
   const plugin = await createVolume('slow', 'xfs');
   const { replica } = plugin;
   await take(plugin, 'a');
-  const store = host.startStore(() => run('fsfreeze', '-f', host.directoryOf('slow')));
-  await store.snapshots.delete(ctx, replica, 'a');
+  const pools = host.startPools(() => run('fsfreeze', '-f', host.directoryOf('slow')));
+  await pools.of(replica.pool).snapshots.delete(ctx, replica, 'a');
   await waitFor('the keeper erases', () => host.hasJob('erase'));
   try {
-    expect([await store.snapshots.list(replica), unfinishedIn('slow').length]).toEqual([[], 1]);
+    expect([await pools.of(replica.pool).snapshots.list(replica), unfinishedIn('slow').length]).toEqual([
+      [],
+      1,
+    ]);
   } finally {
     run('fsfreeze', '-u', host.directoryOf('slow'));
   }
@@ -228,14 +241,14 @@ it.each(['ext4', 'xfs', 'btrfs'] as const)(
   'on %s, a pool without one free block can delete snapshots',
   async (type) => {
     const plugin = await createVolume(`full-${type}`, type);
-    const { store, replica } = plugin;
+    const { pools, replica } = plugin;
     for (const name of ['a', 'b']) await take(plugin, name);
     const script =
       'cd "$0"; fallocate --length 1G large; cat /dev/zero >rest; i=0; while [ $i -lt 300 ] && mkdir d$i; do i=$((i+1)); done; true';
     run('sh', '-c', `(${script}) 2>/dev/null`, host.directoryOf(replica.pool));
-    await store.snapshots.delete(ctx, replica, 'a');
-    expect(await store.snapshots.list(replica)).toMatchObject([{ name: 'b' }]);
-    await store.delete(replica);
+    await pools.of(replica.pool).snapshots.delete(ctx, replica, 'a');
+    expect(await pools.of(replica.pool).snapshots.list(replica)).toMatchObject([{ name: 'b' }]);
+    await pools.of(replica.pool).delete(replica);
     expect(fs.existsSync(snapshotsOf(replica))).toBe(false);
   },
 );
@@ -250,7 +263,7 @@ function addByHand(replica: Replica, name: string, sequence: number): void {
 
 it('a volume can have 1,000 snapshots, go to the trash with them, and be purged', async () => {
   const plugin = await createVolume('many', 'xfs');
-  const { store, replica } = plugin;
+  const { pools, replica } = plugin;
   const names = Array.from({ length: 1000 }, (_, index) => `s${String(index)}`);
   for (const [index, name] of names.entries()) {
     host.write(replica, name);
@@ -258,19 +271,23 @@ it('a volume can have 1,000 snapshots, go to the trash with them, and be purged'
     if (index % 100 === 0 || index >= 995) await take(plugin, name);
     else addByHand(replica, name, index + 1);
   }
-  expect((await store.snapshots.list(replica)).map(({ name }) => name)).toEqual(names);
-  await store.snapshots.rollBack(ctx, replica, { name: 's500', kept: labelOf('kept'), progress: ignore });
+  expect((await pools.of(replica.pool).snapshots.list(replica)).map(({ name }) => name)).toEqual(names);
+  await pools
+    .of(replica.pool)
+    .snapshots.rollBack(ctx, replica, { name: 's500', kept: labelOf('kept'), progress: ignore });
   expect(await contentsOf(plugin)).toMatchObject({ volume: 's500', '@s0': 's0', '@kept': 's999' });
-  await store.trash(replica, '');
-  expect(await store.listTrash()).toMatchObject([{ volumeId: replica.volumeId }]);
-  await store.purge(replica);
+  await pools.of(replica.pool).trash(replica, '');
+  expect(await pools.collect('all', (pool) => pool.listTrash())).toMatchObject([
+    { volumeId: replica.volumeId },
+  ]);
+  await pools.of(replica.pool).purge(replica);
   expect(fs.readdirSync(host.directoryOf('many'))).toEqual(['.openebs-pool']);
 });
 
 it('a snapshot with very many shared extents is expected to hold writers for long, and its deletion frees all of its space', async () => {
   const plugin = await createVolume('shredded', 'xfs');
   const replica = { ...plugin.replica, sizeBytes: 128 * MIB };
-  await plugin.store.grow(ctx, plugin.replica, replica.sizeBytes);
+  await plugin.pools.of(plugin.replica.pool).grow(ctx, plugin.replica, replica.sizeBytes);
   const writeEach = (stepBytes: number, byte: number) => {
     const file = fs.openSync(host.fileOf(replica), 'r+');
     for (let at = 0; at < replica.sizeBytes; at += stepBytes)
@@ -279,16 +296,16 @@ it('a snapshot with very many shared extents is expected to hold writers for lon
     fs.closeSync(file);
   };
   // As before each real snapshot. Otherwise xfs keeps space for further overwrites.
-  (await plugin.store.claims.add(replica, { sharedBytes: 1, copyBytes: 0 })).release();
+  (await plugin.pools.of(replica.pool).claims.add(replica, { sharedBytes: 1, copyBytes: 0 })).release();
   writeEach(8192, 1);
   const freeBytes = () => fs.statfsSync(host.directoryOf(replica.pool)).bavail * 4096;
   const before = freeBytes();
-  expect((await plugin.store.snapshots.estimate(ctx, replica)).holdMs).toBeGreaterThan(100);
-  await take({ store: plugin.store, replica }, 'a');
+  expect((await plugin.pools.of(replica.pool).snapshots.estimate(ctx, replica)).holdMs).toBeGreaterThan(100);
+  await take({ pools: plugin.pools, replica }, 'a');
   writeEach(16_384, 2);
   expect(freeBytes()).toBeLessThan(before - 30 * MIB);
-  await plugin.store.snapshots.delete(ctx, replica, 'a');
-  expect(await plugin.store.snapshots.list(replica)).toEqual([]);
+  await plugin.pools.of(replica.pool).snapshots.delete(ctx, replica, 'a');
+  expect(await plugin.pools.of(replica.pool).snapshots.list(replica)).toEqual([]);
   await waitFor(
     'the space is free',
     () => unfinishedIn(replica.pool).length === 0 && freeBytes() > before - 8 * MIB,

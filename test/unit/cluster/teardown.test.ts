@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { createPools } from '../../../src/dataplane/pools/pools.js';
 import { HostTeardown } from '../../../src/cluster/teardown.js';
 import { decideTeardown } from '../../../src/cluster/teardown-decision.js';
 import { applyTransition, readTransition } from '../../../src/cluster/transition.js';
@@ -27,7 +28,7 @@ const [idA, idB, idC] = ['v111111111', 'v222222222', 'v333333333'] as const;
 
 let root: string;
 let state: State;
-/** Its store stands for a shared pool. */
+/** Its pool stands for a shared pool. */
 let sharedPlane: FakeDataPlane;
 
 beforeEach(async () => {
@@ -205,12 +206,12 @@ function begin(node: string, names: string[]): Host {
   const restart = () => {
     host.restarts++;
   };
-  const { store } = sharedPlane;
+
   const teardown = new HostTeardown({
     node,
     state,
     paths,
-    store,
+    pools: createPools(sharedPlane.pools),
     roles: rolesOf(node, names),
     restart,
     ...quick,
@@ -291,7 +292,7 @@ describe("a host's part of the teardown", () => {
     );
     await put(keys.volume('web'), records.volume.encode({ ...volume, id: idB }));
     const deletions = vi
-      .spyOn(sharedPlane.store, 'delete')
+      .spyOn(sharedPlane.pool, 'delete')
       .mockRejectedValue(new AppError('unavailable', 'away'));
     const hosts = ['a', 'b'].map((node) => begin(node, dataPlane()));
     await decideTeardown(ctx, state, { ...purge, force: true });

@@ -178,7 +178,7 @@ it('a size that the file system cannot reach is refused before the data grows', 
   head.write('XFSB');
   head.writeUInt32BE(4096, 4);
   head.writeUInt32BE(512, 84);
-  vi.spyOn(host.plane.store, 'readHead').mockResolvedValue(head);
+  vi.spyOn(host.plane.pool, 'readHead').mockResolvedValue(head);
   await want(3);
   await reconcile();
   expect(sizes()).toEqual([1, 1]);

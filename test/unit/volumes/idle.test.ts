@@ -100,7 +100,7 @@ it('of the volumes to which nothing happens, each regular check looks at one', a
   const names = ['one', 'two', 'three'];
   for (const name of names) await plugin.call(() => plugin.service.create(ctx, name, {}));
   for (const ms of [IDLE_MS, 15_000, 15_000]) await checkAfter(ms);
-  const checked = vi.spyOn(host.plane.store, 'maintain');
+  const checked = vi.spyOn(host.plane.pool, 'maintain');
   for (let round = 1; round <= 4; round += 1) {
     await checkAfter(15_000);
     expect(new Set(checked.mock.calls.map(([, { volumeId }]) => volumeId)).size).toBe(round);

@@ -32,7 +32,7 @@ afterEach(async () => {
 });
 
 it('a volume reports that the file system of its pool has failed, even if nobody uses it', async () => {
-  vi.spyOn(host.plane.store, 'maintain').mockRejectedValue(new AppError('unavailable', 'it has failed'));
+  vi.spyOn(host.plane.pool, 'maintain').mockRejectedValue(new AppError('unavailable', 'it has failed'));
   await reconcile();
   expect((await status()).error).toContain('it has failed');
 });

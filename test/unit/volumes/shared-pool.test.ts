@@ -121,8 +121,8 @@ it('is not removed before its unavailable user is fenced, even if the attachment
   expect(writers()).toEqual([]);
 });
 
-it('is mounted and released without asking its store in each round', async () => {
-  const asked = vi.spyOn(cluster.plugin('two').deps.store, 'sizeOf');
+it('is mounted and released without asking its pool in each round', async () => {
+  const asked = vi.spyOn(cluster.plugin('two').deps.pools.of(SHARED_POOL), 'sizeOf');
   await mount('two');
   await unmount('two');
   expect(asked).not.toHaveBeenCalled();
@@ -131,7 +131,9 @@ it('is mounted and released without asking its store in each round', async () =>
 
 it('does not keep the regular check waiting while its pool does not answer', async () => {
   const answer = Promise.withResolvers<undefined>();
-  const asked = vi.spyOn(cluster.plugin('one').deps.store, 'maintain').mockReturnValue(answer.promise);
+  const asked = vi
+    .spyOn(cluster.plugin('one').deps.pools.of(SHARED_POOL), 'maintain')
+    .mockReturnValue(answer.promise);
   await check('one');
   await check('one');
   expect(asked).toHaveBeenCalledOnce();

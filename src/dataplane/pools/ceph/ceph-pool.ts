@@ -1,23 +1,24 @@
-/** The store whose pools are in Ceph. The data of each replica is one RBD image, and all hosts see the same. */
+/** A Ceph pool. The data of each replica is one RBD image, and all hosts see the same. */
 import type { Ctx } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { Jobs } from '../../jobs/jobs.js';
 import type { Claims } from '../claims.js';
-import type { Replica, ReplicaKey, Store } from '../pool.js';
+import type { MoveMarks } from '../move-marks.js';
+import type { Pool, Replica, ReplicaKey, StoredReplica } from '../pool.js';
+import type { PoolKind } from '../pools.js';
 import { ImageExports } from './exports.js';
-import { createMoveMarks } from './move-marks.js';
+import { createMoveMarks, listMoved } from './move-marks.js';
 import { imageOf } from './names.js';
 import type { RbdDeps, RbdPool } from './rbd-pool.js';
 import { RbdPools, rejectThick } from './rbd-pools.js';
-import { RbdSnapshots } from './rbd-snapshots.js';
+import { RbdSnapshots, SNAPSHOT_COST } from './rbd-snapshots.js';
 import { RbdTransfers } from './rbd-transfers.js';
 import { Temporaries } from './temporaries.js';
 import { RbdTrash } from './trash.js';
 import { verify } from './verification.js';
 
-/** What the RBD store needs from its host. */
-export interface RbdStoreOptions extends RbdDeps {
+export interface CephPoolOptions extends RbdDeps {
   readonly jobs: Jobs;
   /** ID of this host. */
   readonly node: string;
@@ -27,25 +28,66 @@ const HEAD_BYTES = 4096;
 
 /** Other hosts and other users of Ceph take the same space, so no host can promise any. */
 const NO_CLAIMS: Claims = {
-  recount: () => Promise.resolve(),
   count: () => Promise.resolve({ writtenBytes: 0, shareableBytes: 0, sharedBytes: 0 }),
   add: () => Promise.resolve({ setCopied: () => undefined, release: () => undefined }),
 };
 
-/** Creates the store for all Ceph pools. `life` lasts as long as the process. */
-export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptions): Store {
+/** Creates the kind of the Ceph pools. `life` lasts as long as the process. */
+export function createCephPools(life: Ctx, { jobs, node, ...deps }: CephPoolOptions): PoolKind {
   const pools = new RbdPools(life, deps);
   const exports = new ImageExports(life, jobs);
   const temporaries = new Temporaries(node);
-  const trash = new RbdTrash(pools);
-  const requirePool = async (pool: string) => {
-    await pools.open(pool).images();
-  };
-  return {
-    claims: NO_CLAIMS,
+  const parts: Parts = {
+    pools,
+    temporaries,
+    trash: new RbdTrash(pools),
     snapshots: new RbdSnapshots({ pools, exports, temporaries }),
     transfers: new RbdTransfers({ pools, exports }),
     moveMarks: createMoveMarks(pools, exports),
+  };
+  return {
+    names: () => Promise.resolve(deps.ceph.pools().map(({ name }) => name)),
+    of: (name) => createCephPool(name, parts),
+  };
+}
+
+/** They keep locks and unfinished work in memory, so all pools share them. */
+interface Parts {
+  readonly pools: RbdPools;
+  readonly temporaries: Temporaries;
+  readonly trash: RbdTrash;
+  readonly snapshots: RbdSnapshots;
+  readonly transfers: RbdTransfers;
+  readonly moveMarks: MoveMarks;
+}
+
+function createCephPool(name: string, parts: Parts): Pool {
+  const { moveMarks, pools, snapshots, temporaries, transfers, trash } = parts;
+  const requireListable = async () => {
+    await pools.open(name).images();
+  };
+  return {
+    name,
+    hasHost: false,
+    isRemote: true,
+    disk: () => pools.diskOf(name),
+    requireData: requireListable,
+    requireDisk: requireListable,
+    requireSpace: () => pools.requireSpace(name),
+    rejectUnsupported: ({ isThick }) => {
+      rejectThick({ pool: name, isThick });
+    },
+    sharesBlocks: () => Promise.resolve(true),
+    estimateSnapshot: () => Promise.resolve(SNAPSHOT_COST),
+    recountClaims: () => Promise.resolve(),
+    list: () => listReplicas(pools, name),
+    listTrash: () => trash.list(name),
+    listMoved: () => listMoved(pools, name),
+    listIncoming: () => pools.list(name, ['incoming'], (_pool, { volumeId }) => ({ pool: name, volumeId })),
+    claims: NO_CLAIMS,
+    snapshots,
+    transfers,
+    moveMarks,
     create: (ctx, replica) => create(ctx, pools, replica),
     grow: (ctx, replica, sizeBytes) => grow(ctx, pools, replica, sizeBytes),
     sizeOf: async ({ pool, volumeId }) => pools.open(pool).sizeOf(imageOf(volumeId)),
@@ -71,13 +113,7 @@ export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptio
     restore: (replica) => trash.restore(replica),
     purge: (replica) => trash.purge(replica),
     findInTrash: (replica) => trash.find(replica),
-    listTrash: () => trash.list(),
-    awaitRelease: (ctx, pool, release) => pools.awaitRelease(ctx, pool, release),
-    list: () => listReplicas(pools),
-    diskOf: (pool) => pools.diskOf(pool),
-    requirePool,
-    requireDisk: requirePool,
-    requireSpace: (pool) => pools.requireSpace(pool),
+    awaitRelease: (ctx, release) => pools.awaitRelease(ctx, name, release),
   };
 }
 
@@ -89,11 +125,11 @@ async function allocatedBytes(pools: RbdPools, { pool, volumeId }: ReplicaKey): 
   return usage?.dataBytes ?? null;
 }
 
-function listReplicas(pools: RbdPools) {
-  return pools.list(['live', 'moved'], (pool, { name, volumeId }) => ({
-    pool: pool.name,
-    volumeId,
-    location: pool.spec(name),
+function listReplicas(pools: RbdPools, name: string): Promise<StoredReplica[]> {
+  return pools.list(name, ['live', 'moved'], (pool, image) => ({
+    pool: name,
+    volumeId: image.volumeId,
+    location: pool.spec(image.name),
   }));
 }
 

@@ -6,7 +6,7 @@ import { imageOf } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';
 
-/** Creates the marks of the RBD store. Unlike those of files, they wait while Ceph is completely full. */
+/** Unlike the marks of files, these wait while Ceph is completely full. */
 export function createMoveMarks(pools: RbdPools, exports: Pick<ImageExports, 'awaitSender'>): MoveMarks {
   return {
     async mark({ pool: name, volumeId }, { node, pool: to, generation }) {
@@ -21,7 +21,6 @@ export function createMoveMarks(pools: RbdPools, exports: Pick<ImageExports, 'aw
       await pool.rename(image, imageOf(volumeId, 'moved'));
     },
     find: async ({ pool, volumeId }) => find(pools.open(pool), volumeId),
-    list: () => pools.list(['moved'], (pool, { volumeId }) => find(pool, volumeId)),
     async unmark({ pool: name, volumeId, generation }) {
       const pool = pools.open(name);
       const moved = imageOf(volumeId, 'moved');
@@ -42,6 +41,10 @@ export function createMoveMarks(pools: RbdPools, exports: Pick<ImageExports, 'aw
       return (await unlessAbsent(pools.open(pool).stateOf(imageOf(volumeId))))?.cutover ?? null;
     },
   };
+}
+
+export function listMoved(pools: RbdPools, name: string): Promise<MovedReplica[]> {
+  return pools.list(name, ['moved'], (pool, { volumeId }) => find(pool, volumeId));
 }
 
 async function find(pool: RbdPool, volumeId: string): Promise<MovedReplica | null> {

@@ -1,4 +1,4 @@
-/** The commands of `rbd` that the store needs, for one pool and one caller. */
+/** The commands of `rbd` that the plugin needs, for one pool and one caller. */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -62,7 +62,6 @@ export function unlessAbsent<T>(call: Promise<T>): Promise<T | null> {
   });
 }
 
-/** What the pools of the store work with. */
 export interface RbdDeps {
   readonly ceph: Ceph;
   /** True if the records say that a host uses the volume. Answers from memory. */

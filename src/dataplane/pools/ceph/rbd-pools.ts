@@ -1,4 +1,4 @@
-/** The Ceph pools as the parts of the store see them: their images, and their space. */
+/** Lists the images of Ceph pools, and measures their space. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -63,21 +63,20 @@ export class RbdPools {
     return new RbdPool(ctx, this.#deps, name);
   }
 
-  /** Reads the images of some kinds in all pools that answer. Leaves out an image for which `read` fails or returns null. */
+  /** Reads the images of some kinds, or none if the pool does not answer. Leaves out an image for which `read` fails or returns null. */
   async list<T>(
+    name: string,
     kinds: readonly ImageKind[],
     read: (pool: RbdPool, image: VolumeImage) => Promise<T | null> | T,
   ): Promise<T[]> {
-    const readPool = async (pool: RbdPool) => {
-      const found: T[] = [];
-      for (const image of await this.#imagesUnlessSilent(pool)) {
-        if (!kinds.includes(image.kind) || this.#silent.has(pool.name)) continue;
-        const result = await Promise.resolve(read(pool, image)).catch(() => this.#check(pool));
-        if (result !== null) found.push(result);
-      }
-      return found;
-    };
-    return (await Promise.all(this.#deps.ceph.pools().map(({ name }) => readPool(this.open(name))))).flat();
+    const pool = this.open(name);
+    const found: T[] = [];
+    for (const image of await this.#imagesUnlessSilent(pool)) {
+      if (!kinds.includes(image.kind) || this.#silent.has(name)) continue;
+      const result = await Promise.resolve(read(pool, image)).catch(() => this.#check(pool));
+      if (result !== null) found.push(result);
+    }
+    return found;
   }
 
   async #check(pool: RbdPool): Promise<null> {
@@ -103,7 +102,7 @@ export class RbdPools {
     return [];
   }
 
-  /** Implements `Store.diskOf`. */
+  /** Implements `Pool.disk`. */
   async diskOf(name: string): Promise<PoolDisk> {
     const { record } = this.open(name);
     const answer = await this.#deps.ceph.ask(this.#life, record, { prefix: 'df', detail: 'detail' });
@@ -111,7 +110,7 @@ export class RbdPools {
     return { ...space, id: `ceph ${record.fsid} ${record.rbdPool}`, rootFreeBytes: space.freeBytes };
   }
 
-  /** Implements `Store.requireSpace`. It keeps a reserve, because a write to a pool that Ceph calls full does not fail, but waits. */
+  /** Implements `Pool.requireSpace`. It keeps a reserve, because a write to a pool that Ceph calls full does not fail, but waits. */
   async requireSpace(name: string): Promise<void> {
     const disk = await this.diskOf(name);
     if (disk.freeBytes >= reserveOf(disk)) return;
@@ -121,7 +120,7 @@ export class RbdPools {
     throw new AppError('no_space', text);
   }
 
-  /** Implements `Store.awaitRelease`. */
+  /** Implements `Pool.awaitRelease`. */
   async awaitRelease(ctx: Ctx, name: string, { before, purgedBytes }: Release): Promise<void> {
     // Only a pool that is short of space purges more because of old figures.
     if (before.freeBytes > 2 * reserveOf(before) || purgedBytes === 0) return;

@@ -1,4 +1,4 @@
-/** The snapshots of the RBD store are Ceph's. A capture is one with a temporary name, and its commit renames it. */
+/** The snapshots of a Ceph pool are Ceph's. A capture is one with a temporary name, and its commit renames it. */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
@@ -21,7 +21,7 @@ import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';
 import { unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';
-import { findOwn, nextSequence, rollBack, wipe } from './rollback.js';
+import { findOwn, nextSequence, rollBack } from './rollback.js';
 import { CAPTURE_PREFIX, type Temporaries } from './temporaries.js';
 import { explainMissing, verify } from './verification.js';
 
@@ -33,10 +33,11 @@ export interface SnapshotParts {
 }
 
 /** `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not matter. */
-const HOLD_MS = 500;
+export const SNAPSHOT_COST: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 500 };
 
 /** The snapshots in all Ceph pools. */
 export class RbdSnapshots implements Snapshots {
+  readonly rollsBackInPlace = true;
   readonly #parts: SnapshotParts;
   /** The tags of the captures, by `keyOf`. */
   readonly #captures = new Map<string, string>();
@@ -49,20 +50,12 @@ export class RbdSnapshots implements Snapshots {
     this.#parts = parts;
   }
 
-  sharesBlocks(): Promise<boolean> {
-    return Promise.resolve(true);
-  }
-
   async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
     const pool = this.#parts.pools.open(replica.pool, ctx);
     await Promise.all([verify(pool, replica), pool.requireOwned(), pool.rejectIfFull()]);
     // Here, because writers wait for `capture`.
     await pool.dropDeadWriter(imageOf(replica.volumeId));
-    return { isInstant: true, copyBytes: 0, holdMs: HOLD_MS };
-  }
-
-  estimateIn(): Promise<SnapshotCost> {
-    return Promise.resolve({ isInstant: true, copyBytes: 0, holdMs: HOLD_MS });
+    return SNAPSHOT_COST;
   }
 
   /** Leaves the checks of the image to `commit`, because writers wait. */
@@ -179,10 +172,6 @@ export class RbdSnapshots implements Snapshots {
   discardRollBack({ volumeId }: ReplicaKey): Promise<void> {
     this.#prepared.delete(volumeId);
     return Promise.resolve();
-  }
-
-  async wipe(ctx: Ctx, replica: Replica): Promise<void> {
-    await wipe(this.#parts.pools.open(replica.pool, ctx), replica);
   }
 
   rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {

@@ -1,5 +1,5 @@
 /**
- * The transfers of the RBD store. One incoming image gets the data of one snapshot after the other, and is snapshotted; then it gets the live
+ * The transfers of a Ceph pool. One incoming image gets the data of one snapshot after the other, and is snapshotted; then it gets the live
  * data. So only their differences travel and take space.
  */
 import type { Duplex } from 'node:stream';
@@ -140,10 +140,6 @@ export class RbdTransfers implements Transfers {
     return this.#locks.run(volumeId, NEVER, () =>
       this.#parts.pools.open(pool).remove(imageOf(volumeId, 'incoming')),
     );
-  }
-
-  list(): Promise<ReplicaKey[]> {
-    return this.#parts.pools.list(['incoming'], (pool, { volumeId }) => ({ pool: pool.name, volumeId }));
   }
 }
 

@@ -97,12 +97,3 @@ async function end(pool: RbdPool, image: string): Promise<void> {
 function withoutTag(rbdName: string): string {
   return rbdName.split(TAG)[0] ?? rbdName;
 }
-
-/** Implements `Snapshots.wipe`. */
-export async function wipe(pool: RbdPool, replica: Replica): Promise<void> {
-  const image = imageOf(replica.volumeId);
-  const { sizeBytes } = await findImage(pool, replica);
-  await pool.requireUnused(image);
-  await pool.resize(image, 0, true);
-  await pool.resize(image, Math.max(sizeBytes, replica.sizeBytes));
-}

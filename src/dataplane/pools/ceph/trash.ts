@@ -1,5 +1,5 @@
 /**
- * The trash of the RBD store: a deleted image gets another name. It stays out of Ceph's own trash, where `rbd` cannot read its label,
+ * The trash of a Ceph pool: a deleted image gets another name. It stays out of Ceph's own trash, where `rbd` cannot read its label,
  * and where a schedule of Ceph's administrator would purge it early.
  */
 import { AppError, hasCode } from '../../../errors.js';
@@ -12,7 +12,7 @@ import type { RbdPools } from './rbd-pools.js';
 
 const MOST_KNOWN = 10_000;
 
-/** Implements the methods of `Store` for the trash. */
+/** Implements the methods of `Pool` for the trash. */
 export class RbdTrash {
   readonly #pools: RbdPools;
   /** By location. An image does not change in the trash, so the regular list needs only one call for each pool. */
@@ -73,8 +73,8 @@ export class RbdTrash {
     return newest === undefined ? null : this.#read(pool, newest);
   }
 
-  async list(): Promise<TrashedReplica[]> {
-    const all = await this.#pools.list(['deleted'], async (pool, image) => {
+  async list(name: string): Promise<TrashedReplica[]> {
+    const all = await this.#pools.list(name, ['deleted'], async (pool, image) => {
       const known = this.#known.get(pool.spec(image.name));
       return known?.pool === pool.name ? known : this.#read(pool, image);
     });

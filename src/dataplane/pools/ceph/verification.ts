@@ -14,7 +14,7 @@ export interface FoundImage {
 
 /**
  * Reads the image of a replica, whatever its size and generation.
- * @throws what `Store.verify` throws for missing data
+ * @throws what `Pool.verify` throws for missing data
  */
 export async function findImage(pool: RbdPool, replica: ReplicaKey): Promise<FoundImage> {
   const image = imageOf(replica.volumeId);
@@ -23,7 +23,7 @@ export async function findImage(pool: RbdPool, replica: ReplicaKey): Promise<Fou
   return { sizeBytes, state };
 }
 
-/** Implements `Store.verify`. */
+/** Implements `Pool.verify`. */
 export async function verify(pool: RbdPool, replica: Replica): Promise<FoundImage> {
   const found = await findImage(pool, replica);
   const problem = describeMismatch(found, replica);

@@ -1,4 +1,4 @@
-/** The store whose pools are directories of this host. The data of each replica is one sparse file, its backing file. */
+/** A file pool: a directory of this host. The data of each replica is one sparse file, its backing file. */
 import { constants } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
@@ -12,7 +12,9 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { rejectNewVolumeInMemory } from './disks/memory.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
-import type { Store, Replica, StoredReplica, ReplicaKey } from '../pool.js';
+import type { MoveMarks } from '../move-marks.js';
+import type { Pool, Replica, StoredReplica, ReplicaKey } from '../pool.js';
+import type { PoolKind } from '../pools.js';
 import { FileClaims, type FileClaimsOptions } from './claims.js';
 import { FileSnapshots, type SnapshotMounter } from './file-snapshots.js';
 import { FileTransfers } from './file-transfers.js';
@@ -26,11 +28,12 @@ import {
   parseMovedName,
   parseTrashName,
   snapshotsDirectory,
+  volumeOfIncoming,
   volumeOfSnapshots,
 } from './layout.js';
-import { createMoveMarks, deleteMoved } from './move-marks.js';
+import { createMoveMarks, deleteMoved, listMoved } from './move-marks.js';
 import { rejectOtherDevice } from './other-devices.js';
-import { requireDisk, requirePool } from './pool-identity.js';
+import { requireDisk, requireData } from './pool-identity.js';
 import { probePool, type PoolPaths } from './pool-probe.js';
 import {
   checkPool,
@@ -38,6 +41,7 @@ import {
   poolError,
   requireDirectory,
   diskOf,
+  readPoolNames,
   rejectFailedPool,
 } from './pool-directory.js';
 import type { HostPaths } from '../../host-paths.js';
@@ -56,25 +60,60 @@ import { readHead, readUsage, usedBytes } from './usage.js';
 import { checkBacking, requirePoolOf, verify } from './verification.js';
 import { StagingArea } from './staging.js';
 
-/** What the file store needs from the host. */
-export interface FileStoreOptions {
+export interface FilePoolOptions {
   readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'> &
     FileClaimsOptions['mounter'] &
     SnapshotMounter;
 }
 
-/** Creates the store for the pools in the state directory of this host. */
-export function createFileStore(options: FileStoreOptions): Store {
+/** Creates the kind of the pools in the state directory of this host. */
+export function createFilePools(options: FilePoolOptions): PoolKind {
   const { paths } = options;
   const claims = new FileClaims(options);
   const staging = new StagingArea(paths);
-  const snapshots = new FileSnapshots({ ...options, staging }, claims);
+  const parts: Parts = {
+    claims,
+    snapshots: new FileSnapshots({ ...options, staging }, claims),
+    transfers: new FileTransfers({ ...options, staging, claims }),
+    moveMarks: createMoveMarks(paths, claims, staging),
+  };
+  return { names: () => readPoolNames(paths), of: (name) => createFilePool(name, options, parts) };
+}
+
+/** They keep locks and unfinished work in memory, so all pools share them. */
+interface Parts {
+  readonly claims: FileClaims;
+  readonly snapshots: FileSnapshots;
+  readonly transfers: FileTransfers;
+  readonly moveMarks: MoveMarks;
+}
+
+function createFilePool(name: string, options: FilePoolOptions, parts: Parts): Pool {
+  const { paths } = options;
+  const { claims, moveMarks, snapshots, transfers } = parts;
   return {
+    name,
+    hasHost: true,
+    isRemote: false,
+    disk: () => diskOf(paths, name),
+    requireData: () => requireData(paths, name),
+    requireDisk: () => requireDisk(paths, name),
+    requireSpace: () => requireSpace(paths, name),
+    // Whether its file system can reserve space shows only in the attempt.
+    rejectUnsupported: () => undefined,
+    sharesBlocks: () => snapshots.sharesBlocks(name),
+    estimateSnapshot: (dataBytes) => snapshots.estimateIn(name, dataBytes),
+    recountClaims: () => claims.recount(name),
+    list: () => listReplicas(paths, name),
+    listTrash: async () =>
+      Promise.all((await listTrash(paths, name)).map((data) => claims.withoutShared(data))),
+    listMoved: () => listMoved(paths, name),
+    listIncoming: () => listIncoming(paths, name),
     claims,
     snapshots,
-    moveMarks: createMoveMarks(paths, claims, staging),
-    transfers: new FileTransfers({ ...options, staging, claims }),
+    transfers,
+    moveMarks,
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));
@@ -107,20 +146,14 @@ export function createFileStore(options: FileStoreOptions): Store {
       await claims.recount(replica.pool);
     },
     purge: (replica) => purge(paths, replica).then(() => claims.drop(replica)),
-    awaitRelease: (ctx, pool, release) => awaitRelease(ctx, paths, pool, release),
+    awaitRelease: (ctx, release) => awaitRelease(ctx, paths, name, release),
     findInTrash: (replica) => findInTrash(paths, replica),
-    listTrash: async () => Promise.all((await listTrash(paths)).map((data) => claims.withoutShared(data))),
-    list: () => listReplicas(paths),
-    diskOf: (pool) => diskOf(paths, pool),
-    requirePool: (pool) => requirePool(paths, pool),
-    requireDisk: (pool) => requireDisk(paths, pool),
-    requireSpace: (pool) => requireSpace(paths, pool),
   };
 }
 
 async function grow(
   ctx: Ctx,
-  options: FileStoreOptions,
+  options: FilePoolOptions,
   replica: Replica,
   sizeBytes: number,
 ): Promise<number> {
@@ -140,7 +173,7 @@ async function grow(
 
 async function extendBacking(
   ctx: Ctx,
-  { paths, mounter }: FileStoreOptions,
+  { paths, mounter }: FilePoolOptions,
   replica: Replica,
   sizeBytes: number,
 ): Promise<number> {
@@ -168,7 +201,7 @@ async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
   await requireDisk(paths, pool);
 }
 
-async function maintain(ctx: Ctx, { paths, mounter }: FileStoreOptions, replica: Replica): Promise<void> {
+async function maintain(ctx: Ctx, { paths, mounter }: FilePoolOptions, replica: Replica): Promise<void> {
   const { pool } = replica;
   await rejectOtherDevice({ paths, mounter }, replica);
   await requirePoolOf(paths, replica);
@@ -188,24 +221,27 @@ function rethrowLostSpace(pool: string, reason: unknown): never {
   throw new AppError('no_space', text, { cause: reason });
 }
 
-async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
+async function listReplicas(paths: HostPaths, pool: string): Promise<StoredReplica[]> {
   const replicas: StoredReplica[] = [];
-  for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
-    const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch(() => []);
-    for (const volumeId of names.filter((name) => VOLUME_ID.test(name)))
-      replicas.push({ pool, volumeId, location: backingDirectory(paths, { pool, volumeId }) });
-    const marked = names.flatMap((name) => parseMovedName(pool, name) ?? []);
-    for (const moved of marked)
-      replicas.push({ pool, volumeId: moved.volumeId, location: movedDirectory(paths, moved) });
-    // Snapshots whose replica somebody has deleted by hand still take space.
-    const owners = new Set(
-      names.map((name) => (parseTrashName(name) ?? parseMovedName(pool, name))?.volumeId ?? name),
-    );
-    for (const volumeId of names.map(volumeOfSnapshots))
-      if (volumeId !== null && !owners.has(volumeId))
-        replicas.push({ pool, volumeId, location: snapshotsDirectory(paths, { pool, volumeId }) });
-  }
+  const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool))));
+  for (const volumeId of names.filter((name) => VOLUME_ID.test(name)))
+    replicas.push({ pool, volumeId, location: backingDirectory(paths, { pool, volumeId }) });
+  const marked = names.flatMap((name) => parseMovedName(pool, name) ?? []);
+  for (const moved of marked)
+    replicas.push({ pool, volumeId: moved.volumeId, location: movedDirectory(paths, moved) });
+  // Snapshots whose replica somebody has deleted by hand still take space.
+  const owners = new Set(
+    names.map((name) => (parseTrashName(name) ?? parseMovedName(pool, name))?.volumeId ?? name),
+  );
+  for (const volumeId of names.map(volumeOfSnapshots))
+    if (volumeId !== null && !owners.has(volumeId))
+      replicas.push({ pool, volumeId, location: snapshotsDirectory(paths, { pool, volumeId }) });
   return replicas;
+}
+
+async function listIncoming(paths: HostPaths, pool: string): Promise<ReplicaKey[]> {
+  const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool))));
+  return names.flatMap((name) => volumeOfIncoming(name) ?? []).map((volumeId) => ({ pool, volumeId }));
 }
 
 const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
@@ -276,7 +312,7 @@ async function allocateBacking(
   );
 }
 
-/** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
+/** Deletes the data of a replica for good (`Pool.delete`), for callers that have no `Pools`. */
 export async function deleteBacking(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool, 'sync');
   await new IncomingFiles(paths, { pool, volumeId }).erase();

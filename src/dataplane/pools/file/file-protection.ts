@@ -1,5 +1,5 @@
 /**
- * Protects backing files from other programs of the host. Unlike the data in other stores, a file can be mounted, overwritten or
+ * Protects backing files from other programs of the host. Unlike the data in other kinds of pools, a file can be mounted, overwritten or
  * replaced by anybody who is root, while containers use it.
  */
 import type { Ctx } from '../../../context.js';

@@ -1,5 +1,5 @@
 /**
- * The snapshots of the file store. A snapshot shares the blocks of the backing file (a reflink) where the pool can do that, and is a
+ * The snapshots of a file pool. A snapshot shares the blocks of the backing file (a reflink) where the pool can do that, and is a
  * sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite one takes new space.
  */
 import path from 'node:path';
@@ -67,6 +67,7 @@ const LEAST_MEASURED_BYTES = 64 * 2 ** 20;
 
 /** The snapshots in the pools of this host. */
 export class FileSnapshots implements Snapshots {
+  readonly rollsBackInPlace = false;
   readonly #parts: Parts;
   readonly #claims: Pick<Claims, 'count'>;
   /** By the directory that the snapshot will have. */

@@ -1,9 +1,9 @@
 /**
- * The transfers of the file store. The snapshots travel first, the oldest first, and then the live data. Each file starts as a copy of
+ * The transfers of a file pool. The snapshots travel first, the oldest first, and then the live data. Each file starts as a copy of
  * the one before it, so only their differences travel, and the rest stays shared if the pool can share blocks.
  */
 import type { Stats } from 'node:fs';
-import { lstat, readdir, rename, rm } from 'node:fs/promises';
+import { lstat, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { Ctx } from '../../../context.js';
@@ -31,7 +31,7 @@ import { readPlausibleGeneration } from './generation.js';
 import { readBackingSize } from './identity.js';
 import { DIGESTS_FILE, IncomingFiles } from './incoming-files.js';
 import { copyFile } from './keeper-jobs.js';
-import { BACKING_FILE, backingFile, volumeOfIncoming } from './layout.js';
+import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { type PoolPaths, writeToPool } from './pool-probe.js';
 import { checkPool, onPool, readFromPool, requireDirectory } from './pool-directory.js';
@@ -127,17 +127,6 @@ export class FileTransfers implements Transfers {
     return this.#withLock(destination, NEVER, () =>
       new IncomingFiles(this.#parts.paths, destination).discard(),
     );
-  }
-
-  async list(): Promise<ReplicaKey[]> {
-    const { paths } = this.#parts;
-    const found: ReplicaKey[] = [];
-    for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
-      const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch(() => []);
-      for (const volumeId of names.map(volumeOfIncoming))
-        if (volumeId !== null) found.push({ pool, volumeId });
-    }
-    return found;
   }
 
   #withLock<T>({ pool, volumeId }: ReplicaKey, signal: AbortSignal, work: () => Promise<T>): Promise<T> {

@@ -15,7 +15,7 @@ import { readFromPool } from './pool-directory.js';
 const MAX_NOTE_BYTES = 2 ** 20;
 
 /**
- * Checks that a replica has no copy of its data or of a snapshot under a name that the store does not know.
+ * Checks that a replica has no copy of its data or of a snapshot under a name that the pool does not know.
  * @throws `conflict`
  */
 export async function rejectForeignFiles(paths: HostPaths, replica: ReplicaKey): Promise<void> {

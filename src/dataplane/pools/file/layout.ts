@@ -1,4 +1,4 @@
-/** Where the file store keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
+/** Where a file pool keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';

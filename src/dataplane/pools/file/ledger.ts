@@ -79,7 +79,7 @@ export class PoolLedger {
   }
 }
 
-/** By the directory of the pool. All readers of a pool's space must see the same claims, also those that have no store. */
+/** By the directory of the pool. All readers of a pool's space must see the same claims, also those that have no `Pools`. */
 const ledgers = new Map<string, PoolLedger>();
 
 /** Returns the ledger of the pool in this directory. It is empty if the pool has another disk than before. */

@@ -1,5 +1,5 @@
 /**
- * The marks of moves in the file store (pools/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
+ * The marks of moves in a file pool (pools/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
  * name is the whole mark, and no role or device finds the backing file any more.
  */
 import { readdir, rename, rm } from 'node:fs/promises';
@@ -45,10 +45,6 @@ export function createMoveMarks(
       await claims.forget(replica);
     },
     find: (replica) => findMoved(paths, replica),
-    async list() {
-      const pools = await readdir(paths.view(paths.pools)).catch(() => []);
-      return (await Promise.all(pools.map((pool) => listMoved(paths, pool).catch(() => [])))).flat();
-    },
     async unmark(replica) {
       await unmark(paths, replica);
       await claims.recount(replica.pool);
@@ -95,7 +91,7 @@ async function findMoved(paths: HostPaths, { pool, volumeId }: ReplicaKey): Prom
   return (await listMoved(paths, pool)).find((moved) => moved.volumeId === volumeId) ?? null;
 }
 
-async function listMoved(paths: HostPaths, pool: string): Promise<MovedReplica[]> {
+export async function listMoved(paths: HostPaths, pool: string): Promise<MovedReplica[]> {
   const names = await readFromPool(pool, () => unlessMissing(readdir(paths.view(paths.pool(pool)))));
   return (names ?? []).flatMap((name) => parseMovedName(pool, name) ?? []);
 }

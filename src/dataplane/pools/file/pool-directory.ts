@@ -1,4 +1,4 @@
-/** The pools of the file store. Each is a directory of the host, usually with a disk of its own. */
+/** Finds, measures and checks the directories of file pools. Each usually has a disk of its own. */
 import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';
 import { unlessMissing } from '../../../lib/files.js';
@@ -34,6 +34,11 @@ export async function identify(file: string): Promise<string | null> {
   });
   // Node.js takes large numbers for negative ones.
   return found && `${String(found.dev)}:${String(BigInt.asUintN(64, found.ino))}`;
+}
+
+/** Touches none of their disks, and never rejects. */
+export function readPoolNames(paths: HostPaths): Promise<string[]> {
+  return readdir(paths.view(paths.pools)).catch(() => []);
 }
 
 /** Returns the space of each pool of this host. Skips pools that cannot be read now. */

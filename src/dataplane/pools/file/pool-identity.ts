@@ -34,8 +34,8 @@ interface PoolFacts {
 
 const POOL_ID = /^[0-9a-f-]{36}$/;
 
-/** Checks that a pool is still there, and is not an empty mountpoint (`Store.requirePool`). */
-export async function requirePool(paths: PoolPaths, pool: string): Promise<void> {
+/** Checks that a pool is still there, and is not an empty mountpoint (`Pool.requireData`). */
+export async function requireData(paths: PoolPaths, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
   const isMarkedDisk = facts.disk !== 'state' && isKnown(facts);
   if (!isMarkedDisk && !(await hasData(paths, pool))) throw emptyPool(paths, pool);
@@ -43,7 +43,7 @@ export async function requirePool(paths: PoolPaths, pool: string): Promise<void>
   await adopt(paths, pool, facts);
 }
 
-/** Checks that a pool has its disk (`Store.requireDisk`). */
+/** Checks that a pool has its disk (`Pool.requireDisk`). */
 export async function requireDisk(paths: PoolPaths, pool: string): Promise<void> {
   await rejectOtherDisk(paths, pool, await inspect(paths, pool));
 }

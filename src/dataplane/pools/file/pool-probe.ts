@@ -11,7 +11,7 @@ import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { identify, poolError } from './pool-directory.js';
 
-/** The pools of this host. Without the way to the keeper, nobody writes first. */
+/** The paths of this host, with the guards of its file pools. Without the way to the keeper, nobody writes first. */
 export interface PoolPaths extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
   /**
    * Returns `unknown` if the check has failed.

@@ -1,5 +1,5 @@
 /**
- * The trash of the file store. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
+ * The trash of a file pool. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
  * no space, and takes the directory out of reach of the volume's target.
  */
 import { lstat, mkdir, readdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
@@ -15,7 +15,7 @@ import type { HostPaths } from '../../host-paths.js';
 import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../pool.js';
 import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
-import { requireDisk, requirePool } from './pool-identity.js';
+import { requireDisk, requireData } from './pool-identity.js';
 import { type PoolPaths, probePool, writeToPool } from './pool-probe.js';
 import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pool-directory.js';
 import { addSnapshotBytes, eraseSnapshots, readSnapshots } from './snapshot-files.js';
@@ -26,7 +26,7 @@ const MAX_LABEL_BYTES = 65_536;
 /** How long to wait for the file system to count purged space as free. */
 const RELEASE = { polls: 20, pauseMs: 50 };
 
-/** Moves the data of a replica to the trash of its pool (`Store.trash`). */
+/** Moves the data of a replica to the trash of its pool (`Pool.trash`). */
 export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: string): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await inPool(replica.pool, async () => {
@@ -64,10 +64,10 @@ async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number>
   );
 }
 
-/** Moves the data of a replica out of the trash (`Store.restore`). */
+/** Moves the data of a replica out of the trash (`Pool.restore`). */
 export async function restoreFromTrash(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
-  await requirePool(paths, replica.pool);
+  await requireData(paths, replica.pool);
   const found = await findInTrash(paths, replica);
   if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) {
     if (found?.hasData === true) throw twoDirectories(found.location, backingDirectory(paths, replica));
@@ -91,22 +91,18 @@ function twoDirectories(deleted: string, other: string): AppError {
   return new AppError('conflict', text);
 }
 
-/** Looks for a replica in the trash (`Store.findInTrash`). */
+/** Looks for a replica in the trash (`Pool.findInTrash`). */
 export async function findInTrash(paths: HostPaths, replica: ReplicaKey): Promise<TrashedReplica | null> {
   const newest = (await listEntries(paths, replica.pool, replica.volumeId)).at(-1);
   return newest === undefined ? null : readEntry(paths, newest);
 }
 
-/** Lists the trash of all pools (`Store.listTrash`). A damaged directory does not hide the others, whose space the pool may need. */
-export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
-  const readPool = async (pool: string) => {
-    const found: (TrashedReplica | null)[] = [];
-    for (const entry of await listEntries(paths, pool).catch(() => []))
-      found.push(await readEntry(paths, entry).catch(() => null));
-    return found.filter((data) => data !== null);
-  };
-  const pools = await readdir(paths.view(paths.pools)).catch(() => []);
-  return (await Promise.all(pools.map(readPool))).flat().sort(oldestFirst);
+/** Implements `Pool.listTrash`. A damaged directory does not hide the others, whose space the pool may need. */
+export async function listTrash(paths: HostPaths, pool: string): Promise<TrashedReplica[]> {
+  const found: (TrashedReplica | null)[] = [];
+  for (const entry of await listEntries(paths, pool))
+    found.push(await readEntry(paths, entry).catch(() => null));
+  return found.filter((data) => data !== null);
 }
 
 /** Deletes what the trash has of the replica, with its snapshots. */
@@ -122,13 +118,13 @@ export async function deleteFromTrash(paths: PoolPaths, { pool, volumeId }: Repl
   }
 }
 
-/** Deletes a replica from the trash (`Store.purge`). */
+/** Deletes a replica from the trash (`Pool.purge`). */
 export async function purge(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   await requireDisk(paths, replica.pool);
   await deleteFromTrash(paths, replica);
 }
 
-/** Waits until the disk counts purged data as free space (`Store.awaitRelease`). xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
+/** Waits until the disk counts purged data as free space (`Pool.awaitRelease`). xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
 export async function awaitRelease(
   ctx: Ctx,
   paths: HostPaths,

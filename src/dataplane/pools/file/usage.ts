@@ -7,7 +7,7 @@ import type { ReplicaKey, ReplicaUsage } from '../pool.js';
 import { backingFile } from './layout.js';
 import { onPool } from './pool-directory.js';
 
-/** Measures what a replica takes from its pool (`Store.usage`). */
+/** Measures what a replica takes from its pool (`Pool.usage`). */
 export function readUsage(paths: HostPaths, replica: ReplicaKey): Promise<ReplicaUsage | null> {
   return onPool(replica.pool, () => measure(paths.view(backingFile(paths, replica)))).catch(() => null);
 }
@@ -30,7 +30,7 @@ export async function allocatedBytesOf(file: string): Promise<number> {
 /** Covers the superblocks of ext4 and xfs. */
 const HEAD_BYTES = 4096;
 
-/** Reads the first bytes of a replica (`Store.readHead`). */
+/** Reads the first bytes of a replica (`Pool.readHead`). */
 export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer> {
   return onPool(replica.pool, () => headOf(paths.view(backingFile(paths, replica))));
 }

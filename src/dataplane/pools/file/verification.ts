@@ -7,21 +7,21 @@ import { rejectEarlierGeneration } from './generation.js';
 import { COPY_OUT, readBackingSize, rejectReplaced } from './identity.js';
 import { backingDirectory, backingFile } from './layout.js';
 import { rejectMoved } from './move-marks.js';
-import { markPool, requirePool } from './pool-identity.js';
+import { markPool, requireData } from './pool-identity.js';
 import type { PoolPaths } from './pool-probe.js';
 import { findPool, onPool } from './pool-directory.js';
 import { readSnapshots } from './snapshot-files.js';
 import { findInTrash } from './trash.js';
 
-/** Like `Store.requirePool`, but need not list a pool that has the directory of this replica. */
+/** Like `Pool.requireData`, but need not list a pool that has the directory of this replica. */
 export async function requirePoolOf(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = backingDirectory(paths, replica);
   await paths.awaitMounts(directory);
   const hasData = await onPool(replica.pool, () => exists(paths.view(directory)));
-  await (hasData ? markPool(paths, replica.pool) : requirePool(paths, replica.pool));
+  await (hasData ? markPool(paths, replica.pool) : requireData(paths, replica.pool));
 }
 
-/** Checks that the backing file is that of the replica (`Store.verify`). */
+/** Checks that the backing file is that of the replica (`Pool.verify`). */
 export async function verify(paths: PoolPaths, replica: Replica): Promise<void> {
   await requirePoolOf(paths, replica);
   // Before the size, because this error names the file that still has the data.

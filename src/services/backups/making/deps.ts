@@ -19,7 +19,7 @@ import type { Notifications } from '../watch/notifications.js';
 /** The parts of this host. */
 export interface MakingDeps extends Pick<
   VolumeDeps,
-  'node' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'store'
+  'node' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'pools'
 > {
   readonly state: Pick<State, 'get' | 'transact'>;
   readonly link: Link;

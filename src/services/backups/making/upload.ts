@@ -10,7 +10,7 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { formatOptions } from '../../../config/volume-options/options.js';
 import { backupPlanOf, schedulesOf } from '../../../volumes/records/backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
-import { controllerOf, optionsOf, replicaOf } from '../../../volumes/records/volume.js';
+import { controllerOf, optionsOf, poolOf, replicaOf } from '../../../volumes/records/volume.js';
 import {
   type Backup,
   type BackupIdentity,
@@ -110,7 +110,7 @@ async function uploadHere(
       name,
       options: formatOptions(optionsOf(volume)),
       ...docker,
-      allocatedBytes: (await deps.store.allocatedBytes(replicaOf(volume))) ?? undefined,
+      allocatedBytes: (await poolOf(deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? undefined,
       schedules: schedulesOf(backupPlanOf(volume, deps.records.backupDefault())),
       notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
     };

@@ -43,7 +43,7 @@ import type {
 } from './restore-requests.js';
 
 /** What restores work with. */
-export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isSharedPool' | 'defaults' | 'link'> {
+export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'link'> {
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
@@ -364,11 +364,11 @@ export class Restores implements RestoreRequests {
 
   /** Returns a function that tells whether the host has a pool. One that it cannot read at the moment counts. */
   async #poolCheckOf(ctx: Ctx, host: string): Promise<(pool: string) => boolean> {
-    const { defaults, isSharedPool, records } = this.#deps;
+    const { defaults, pools, records } = this.#deps;
     const found = records.nodeRecords().find((one) => hasName(one, host));
     const present = found && (await queryHostPools(ctx, this.#deps, found));
-    const pools = [...Object.keys({ ...found?.pools, ...present }), ...(found?.unmountedPools ?? [])];
-    return (pool) => pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
+    const names = [...Object.keys({ ...found?.pools, ...present }), ...(found?.unmountedPools ?? [])];
+    return (pool) => pool === defaults.pool || !pools.of(pool).hasHost || names.includes(pool);
   }
 }
 

@@ -1,14 +1,14 @@
 /** Keeps the temporary volume of a verification from taking the space that the other volumes of its pool need. */
 import type { Ctx } from '../../../context.js';
 import { shortfallOf } from '../../../dataplane/pools/pool-space.js';
-import type { Store } from '../../../dataplane/pools/pool.js';
+import type { Pool } from '../../../dataplane/pools/pool.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { isAborted, sleep } from '../../../lib/sleep.js';
 
 /** What a verification will take, and from where. */
 export interface SpaceNeed {
-  readonly pool: string;
+  readonly pool: Pool;
   /** The name of this host. */
   readonly host: string;
   /** An estimate. */
@@ -25,13 +25,13 @@ const REMEDY = 'Make room, or use another place: "docker openebs backup verify" 
  */
 export async function withinHalfOfPool(
   ctx: Ctx,
-  store: Pick<Store, 'diskOf'>,
+
   { pool, host, bytes }: SpaceNeed,
   work: (ctx: Ctx) => Promise<void>,
 ): Promise<void> {
-  const spareBytes = async () => -shortfallOf(await store.diskOf(pool));
+  const spareBytes = async () => -shortfallOf(await pool.disk());
   const halfBytes = Math.floor((await spareBytes()) / 2);
-  const cause = `pool ${pool} on host ${host} has too little free space for a temporary copy`;
+  const cause = `pool ${pool.name} on host ${host} has too little free space for a temporary copy`;
   const rule = 'a verification takes at most half of it';
   if (bytes > halfBytes)
     throw new AppError('no_space', `${cause} of ${formatSize(bytes)}: ${rule}. ${REMEDY}`);

@@ -10,7 +10,7 @@
 import { z } from 'zod';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
-import type { Store } from '../../../dataplane/pools/pool.js';
+import type { Pools } from '../../../dataplane/pools/pools.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';
@@ -34,7 +34,7 @@ export interface VerificationDeps {
   readonly node: string;
   readonly records: VolumeRecords;
   readonly operations: Pick<Operations, 'begin' | 'list' | 'get'>;
-  readonly store: Pick<Store, 'diskOf' | 'allocatedBytes'>;
+  readonly pools: Pools;
   readonly populator: Populator;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly restic: Pick<Restic, 'check' | 'list' | 'readFile' | 'restore'>;
@@ -155,7 +155,7 @@ export class Verifications {
   }
 
   async #restore(ctx: Ctx, verification: Verification): Promise<void> {
-    const { populator, node, records, repositories, restic, store } = this.#deps;
+    const { populator, node, records, repositories, restic, pools } = this.#deps;
     const { pool, volume: key } = verification.parameters;
     const population = populationOf(verification);
     // What an earlier attempt has restored may be of another backup, and would not be read from the repository again.
@@ -165,8 +165,9 @@ export class Verifications {
     const repository = await repositories.get(ctx, verification.parameters.repository);
     const backup = lastBackupOf(volume, repository, await restic.list(ctx, repository));
     const options = { ...(await this.#readOptions(ctx, repository, backup)), ...TEMPORARY_OPTIONS, pool };
-    const need = { pool, host: records.nodeName(node), bytes: await this.#estimateBytes(volume, backup) };
-    await withinHalfOfPool(ctx, store, need, async (guarded) => {
+    const bytes = await this.#estimateBytes(volume, backup);
+    const need = { pool: pools.of(pool), host: records.nodeName(node), bytes };
+    await withinHalfOfPool(ctx, need, async (guarded) => {
       await populator.create(guarded, population, { options });
       await populator.write(guarded, population, (dataDirectory) =>
         restic.restore(guarded, repository, {
@@ -197,9 +198,11 @@ export class Verifications {
 
   /** The size of a backup includes the holes of its files, so the volume itself may say more exactly what they take. */
   async #estimateBytes(volume: VolumeRecord, { sizeBytes, fileCount }: Backup): Promise<number> {
-    const { node, store } = this.#deps;
+    const { node, pools } = this.#deps;
     const replica = replicaOf(volume);
-    const allocatedBytes = isReachableFrom(volume, node) ? await store.allocatedBytes(replica) : null;
+    const allocatedBytes = isReachableFrom(volume, node)
+      ? await pools.of(replica.pool).allocatedBytes(replica)
+      : null;
     return Math.min(sizeBytes + fileCount * BLOCK_BYTES, allocatedBytes ?? replica.sizeBytes);
   }
 

@@ -22,7 +22,7 @@ import {
 import { ownLabelsOf } from '../../projects/observation.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
 import { isOnEveryHost } from '../../projects/sending/survey.js';
-import { activeReplica, isShared, storingNode } from '../../../volumes/records/volume.js';
+import { sharedPoolsOf, storingNode } from '../../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
 import { type Archives, type ComposeFiles, readMountedFiles } from './files.js';
@@ -76,7 +76,7 @@ export async function assess(
       origin: id === null ? originOf(spec.DriverOpts) : null,
     })),
     ...engineNeedsOf(observed),
-    cephPools: [...new Set(records.filter(isShared).map((one) => activeReplica(one).pool))],
+    cephPools: sharedPoolsOf(records),
     paths: mounted.needs,
     copies: [...archives.keys()],
     memoryBytes: await memoryOf(ctx, deps, observed),

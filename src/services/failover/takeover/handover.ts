@@ -11,7 +11,7 @@ import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
 import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
 import type { AttachmentRecord, VolumeRecord } from '../../../cluster/state/records.js';
-import { activeReplica, isShared, isStoredOn } from '../../../volumes/records/volume.js';
+import { hasTarget, isStoredOn, sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { areMountable, successorOf, transfer } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { isEvicted } from './evictions.js';
@@ -58,7 +58,7 @@ export class Handovers {
 
   /** Returns the cause for a handover, or null. */
   async #findLostTarget(ctx: Ctx, record: FailoverRecord, standby: string): Promise<string | null> {
-    for (const { id, name } of this.#volumesOf(record).filter((volume) => !isShared(volume)))
+    for (const { id, name } of this.#volumesOf(record).filter(hasTarget))
       if (await this.#deps.isCutOffFromTarget(ctx, id, standby)) return `is cut off from volume ${name}`;
     return null;
   }
@@ -78,9 +78,7 @@ export class Handovers {
   }
 
   #poolsOf(record: FailoverRecord): string[] {
-    return this.#volumesOf(record)
-      .filter(isShared)
-      .map((volume) => activeReplica(volume).pool);
+    return sharedPoolsOf(this.#volumesOf(record));
   }
 
   #volumesOf({ volumes }: FailoverRecord): VolumeRecord[] {

@@ -39,7 +39,7 @@ export interface PopulatorDeps
   extends
     PlaceDeps,
     OptionDeps,
-    Pick<VolumeDeps, 'fileSystems' | 'hostPathOf' | 'paths' | 'snapshotSpace' | 'store' | 'targets'> {
+    Pick<VolumeDeps, 'fileSystems' | 'hostPathOf' | 'paths' | 'snapshotSpace' | 'pools' | 'targets'> {
   readonly service: Pick<LocalVolumeService, 'createFrom'>;
   readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'change'>;
@@ -154,10 +154,11 @@ export class HostPopulator implements Populator {
   }
 
   async #takeSnapshot(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<string> {
-    const { snapshotSpace, store, summaries, targets } = this.#deps;
+    const { pools, snapshotSpace, summaries, targets } = this.#deps;
     const replica = replicaOf(volume);
+    const pool = pools.of(replica.pool);
     const operation = firstSnapshotOf(population);
-    const snapshots = await store.snapshots.list(replica);
+    const snapshots = await pool.snapshots.list(replica);
     const taken = snapshots.find((one) => one.operation === operation);
     if (taken !== undefined) return taken.name;
     const now = new Date();
@@ -166,10 +167,10 @@ export class HostPopulator implements Populator {
     await targets.startKeeper(ctx);
     using room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume });
     try {
-      await store.snapshots.capture(ctx, replica, name, room.progress);
+      await pool.snapshots.capture(ctx, replica, name, room.progress);
       await room.confirm(ctx);
       const createdAt = now.toISOString();
-      await store.snapshots.commit(ctx, replica, {
+      await pool.snapshots.commit(ctx, replica, {
         name,
         kind: 'rollback',
         createdAt,
@@ -177,7 +178,7 @@ export class HostPopulator implements Populator {
         fileSystemBytes,
       });
     } finally {
-      await store.snapshots.discard(replica, name);
+      await pool.snapshots.discard(replica, name);
     }
     await summaries.refresh(ctx, volume);
     return name;
@@ -218,13 +219,14 @@ export class HostPopulator implements Populator {
 
   /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
   async #deleteSnapshots(ctx: Ctx, population: Population): Promise<void> {
-    const { records, snapshotSpace, store, summaries } = this.#deps;
+    const { pools, records, snapshotSpace, summaries } = this.#deps;
     const volume = records.volume(population.volume);
     if (volume?.reservation?.operation !== population.operation) return;
     const replica = replicaOf(volume);
-    for (const { name, operation } of await store.snapshots.list(replica))
+    const { snapshots } = pools.of(replica.pool);
+    for (const { name, operation } of await snapshots.list(replica))
       if ([population.operation, firstSnapshotOf(population)].includes(operation))
-        await store.snapshots.delete(ctx, replica, name);
+        await snapshots.delete(ctx, replica, name);
     snapshotSpace.released(replica.pool);
     await summaries.refresh(ctx, volume);
     await this.#release(ctx, population, volume);

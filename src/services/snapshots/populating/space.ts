@@ -1,14 +1,15 @@
 /** Ends an operation whose files cannot fit before it writes them. They would empty the trash, and take the last space of other volumes. */
 import type { Ctx } from '../../../context.js';
+import type { Pool } from '../../../dataplane/pools/pool.js';
 import { reserveOf, shortfallOf } from '../../../dataplane/pools/pool-space.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
-import { isShared, replicaOf } from '../../../volumes/records/volume.js';
+import { replicaOf } from '../../../volumes/records/volume.js';
 
 /** What it takes to measure the room of a pool. */
-export type RoomDeps = Pick<VolumeDeps, 'records' | 'store' | 'trash'>;
+export type RoomDeps = Pick<VolumeDeps, 'records' | 'pools' | 'trash'>;
 
 /** A volume of this host, and what its new files will take. They replace those that it has. */
 export interface SpaceNeed {
@@ -23,7 +24,7 @@ export interface SpaceNeed {
  */
 export async function rejectUnlessRoom(
   ctx: Ctx,
-  { records, store, trash }: RoomDeps,
+  { pools, records, trash }: RoomDeps,
   needs: readonly SpaceNeed[],
   otherwise: string,
 ): Promise<void> {
@@ -33,26 +34,30 @@ export async function rejectUnlessRoom(
     // A thick volume has its space already.
     if (volume === null || replicaOf(volume).isThick) continue;
     const replica = replicaOf(volume);
-    const { pool } = replica;
-    const disk = await store.diskOf(pool);
-    const oldBytes = (await store.allocatedBytes(replica)) ?? 0;
-    const addedBytes = needsRoomToUndo(volume) ? bytes + oldBytes : Math.max(0, bytes - oldBytes);
-    const what = needsRoomToUndo(volume) ? 'the files, and a rollback in case of a failure,' : 'the files';
+    const pool = pools.of(replica.pool);
+    const disk = await pool.disk();
+    const oldBytes = (await pool.allocatedBytes(replica)) ?? 0;
+    const includesUndo = needsRoomToUndo(pool, volume);
+    const addedBytes = includesUndo ? bytes + oldBytes : Math.max(0, bytes - oldBytes);
+    const what = includesUndo ? 'the files, and a rollback in case of a failure,' : 'the files';
     const needed = (neededByDisk.get(disk.id) ?? 0) + addedBytes;
     neededByDisk.set(disk.id, needed);
     // A rollback must stay clear of the reserve.
-    const usableBytes = needsRoomToUndo(volume) ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
+    const usableBytes = includesUndo ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
     const room = Math.max(0, usableBytes);
     if (needed <= room) continue;
-    const text = `${what} need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
-    throw new AppError('no_space', text + (await trash.hint(pool, needed - usableBytes)));
+    const text = `${what} need about ${formatSize(needed)} more, but pool ${pool.name} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
+    throw new AppError('no_space', text + (await trash.hint(pool.name, needed - usableBytes)));
   }
 }
 
 /**
- * An existing volume gets a snapshot first, and returns to it after a failure. The pool of a host claims the space for that. A shared
- * pool claims nothing, and its rollback writes the old data once more.
+ * An existing volume gets a snapshot first, and returns to it after a failure. Nothing claims the space for a
+ * rollback in place, which writes the old data once more.
  */
-function needsRoomToUndo(volume: VolumeRecord): boolean {
-  return isShared(volume) && (volume.populating === undefined || volume.populating.snapshot !== undefined);
+function needsRoomToUndo(pool: Pool, volume: VolumeRecord): boolean {
+  return (
+    pool.snapshots.rollsBackInPlace &&
+    (volume.populating === undefined || volume.populating.snapshot !== undefined)
+  );
 }

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { createFileStore } from '../../../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../../../src/dataplane/pools/file/file-pool.js';
 import { backingDirectory } from '../../../../src/dataplane/pools/file/layout.js';
 import type { ReplicaKey } from '../../../../src/dataplane/pools/pool.js';
-import { storeMounter } from '../../../fakes/mounter.js';
+import { poolMounter } from '../../../fakes/mounter.js';
 
 /** Returns a function that verifies a replica of the pool `default`, on a host that has only these empty directories. */
 function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string) => Promise<void> {
@@ -17,9 +17,9 @@ function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string)
   const paths = createHostPaths(root, '/mnt');
   for (const replica of directories)
     mkdirSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
-  const store = createFileStore({ paths, mounter: storeMounter });
+  const pools = createFilePools({ paths, mounter: poolMounter });
   return (volumeId) =>
-    store.verify({ pool: 'default', volumeId, sizeBytes: 1, generation: 1, isThick: false });
+    pools.of('default').verify({ pool: 'default', volumeId, sizeBytes: 1, generation: 1, isThick: false });
 }
 
 const older = { pool: 'default', volumeId: 'volder0000' };

@@ -16,7 +16,7 @@ import { createTargets } from '../../../../src/dataplane/vsm/container-targets.j
 import type { Targets, TargetSpec } from '../../../../src/dataplane/vsm/targets.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
-import { storeMounter } from '../../../fakes/mounter.js';
+import { poolMounter } from '../../../fakes/mounter.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const replica = {
@@ -89,7 +89,7 @@ beforeEach(() => {
       Promise.resolve(existsSync(join(role, file)) ? readFileSync(join(role, file), 'utf8') : null),
     // These tests reach no other method.
   } as unknown as RoleContainers;
-  const mounter = storeMounter;
+  const mounter = poolMounter;
   targets = createTargets({
     roles,
     paths,

@@ -499,7 +499,7 @@ it('copies nothing if the pool has no room for all volumes together', async () =
 it('copies nothing if the given schedule would take no snapshot of the files', async () => {
   const host = await start();
   const estimate = vi
-    .spyOn(host.hosts.one.plane.store.snapshots, 'estimateIn')
+    .spyOn(host.hosts.one.plane.pool, 'estimateSnapshot')
     .mockResolvedValue({ isInstant: false, copyBytes: GIB, holdMs: 5000 });
   const { error } = await end(host, importVolume(host, { options: { snapshots: 'daily:7' } }));
   expect(error).toContain('a schedule would take no snapshot of volume shop_db');

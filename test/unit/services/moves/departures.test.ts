@@ -136,7 +136,7 @@ it('leaves the records alone if the new host has accepted the data first', async
 });
 
 it('makes the mark of an interrupted attempt durable before it switches the records', async () => {
-  const { moveMarks } = host.plane.store;
+  const { moveMarks } = host.plane.pool;
   const mark = moveMarks.mark.bind(moveMarks);
   moveMarks.mark = (...call) => mark(...call).then(() => Promise.reject(new Error('the sync has failed')));
   for (let attempt = 0; attempt < 2; attempt++)

@@ -180,7 +180,7 @@ it('returns if the new pool keeps failing', async () => {
   await moveUntil('two', 'before acceptReplica');
   const host = cluster.hosts.two;
   host.changed = { ...host.changed, failoverAfterMs: 1 };
-  host.plane.store.transfers.adopt = () => Promise.reject(new AppError('unavailable', 'the disk is dead'));
+  host.plane.pool.transfers.adopt = () => Promise.reject(new AppError('unavailable', 'the disk is dead'));
   await restart('two');
   await untilOnlyOn('one');
   expect(await cluster.contentOf('db')).toBe('first');
@@ -204,8 +204,7 @@ it('cannot be removed while the old host, which is away, has the only copy', asy
 it('keeps the old data while the new host is unavailable, and reports it when that host is removed', async () => {
   await moveUntil('one', 'before move record');
   // The old host cannot look at its marks until the new one is lost.
-  const { moveMarks } = cluster.hosts.one.plane.store;
-  const marks = vi.spyOn(moveMarks, 'list').mockResolvedValue([]);
+  const marks = vi.spyOn(cluster.hosts.one.plane.pool, 'listMoved').mockResolvedValue([]);
   await restart('one');
   await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   lose('two');
@@ -227,7 +226,7 @@ it('keeps the old data while the new host is unavailable, and reports it when th
 
 it('keeps the old data while the new host reports that it has lost the volume', async () => {
   await moveUntil('one', 'before move record');
-  const marks = vi.spyOn(cluster.hosts.one.plane.store.moveMarks, 'list').mockResolvedValue([]);
+  const marks = vi.spyOn(cluster.hosts.one.plane.pool, 'listMoved').mockResolvedValue([]);
   await restart('one');
   await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   const report = vi

@@ -163,7 +163,7 @@ describe('a mark of which the records know nothing', () => {
     ['creates another volume with its name', volumeIs({ id: OTHER_ID })],
   ])('stays if a host %s meanwhile', async (_what, records) => {
     mark();
-    const unmark = vi.spyOn(host.plane.store.moveMarks, 'unmark');
+    const unmark = vi.spyOn(host.plane.pool.moveMarks, 'unmark');
     whenAsked = () => host.writeUnseen(records);
     await settle();
     expect(unmark).not.toHaveBeenCalled();
@@ -181,7 +181,7 @@ describe('a mark of which the records know nothing', () => {
     [2, 'marked'],
   ])('with generation %i in the shared pool of its successor, is %s', async (generation, outcome) => {
     mark({ node: 'two', pool: SHARED_POOL, generation: 2 });
-    host.plane.store.moveMarks.readCutover = () => Promise.resolve({ node: 'two', generation });
+    host.plane.pool.moveMarks.readCutover = () => Promise.resolve({ node: 'two', generation });
     expect(await settle()).toBe(outcome);
   });
 });

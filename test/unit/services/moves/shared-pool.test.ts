@@ -227,8 +227,8 @@ it('lets a lost host clean up its canceled operation when it returns, and contro
 it('refuses to populate a volume with files that do not fit beside the snapshot of the former ones', async () => {
   await create(SHARED_POOL);
   const { deps } = cluster.plugin('one');
-  const store = { ...deps.store, allocatedBytes: () => Promise.resolve(2 ** 41) };
-  const checking = rejectUnlessRoom(ctx, { ...deps, store }, [{ name: 'db', bytes: 2 ** 41 }], 'give up');
+  vi.spyOn(deps.pools.of(SHARED_POOL), 'allocatedBytes').mockResolvedValue(2 ** 41);
+  const checking = rejectUnlessRoom(ctx, deps, [{ name: 'db', bytes: 2 ** 41 }], 'give up');
   await expect(checking).rejects.toMatchObject({ code: 'no_space' });
 });
 
@@ -244,8 +244,8 @@ it('counts the snapshot of a rollback that another host than the controller has 
 it('moves and purges volumes of hosts without a question to the pool', async () => {
   await create('default');
   const away = vi.fn(() => Promise.reject(new AppError('unavailable', 'the pool is away')));
-  for (const lists of cluster.pool.stores.flatMap((one) => [one, one.transfers, one.moveMarks]))
-    Object.assign(lists, { list: away, listTrash: away });
+  for (const pool of cluster.pool.ofHosts)
+    Object.assign(pool, { list: away, listTrash: away, listMoved: away, listIncoming: away });
   expect(await cluster.move()).toMatchObject({ state: 'succeeded' });
   await cluster.on('two', async ({ trash, trashService }) => {
     await trashService.remove(ctx, 'db', { now: true });

@@ -34,7 +34,7 @@ async function lastClone(cluster: UndoCluster) {
 
 /** Creates a clone on host two, whose create does not wait for the copy. Returns the function that lets the copy go on. */
 async function createSlowly(cluster: UndoCluster, from: string): Promise<() => void> {
-  const { snapshots } = cluster.hosts.one.plane.store;
+  const { snapshots } = cluster.hosts.one.plane.pool;
   const clone = snapshots.clone.bind(snapshots);
   const [begun, end] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
   snapshots.clone = async (caller, replica, source) => {

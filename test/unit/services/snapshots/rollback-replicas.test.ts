@@ -17,7 +17,7 @@ let replicas: RollbackReplicas;
 
 beforeEach(async () => {
   host = await BareHost.start();
-  const { snapshots } = host.plane.store;
+  const { snapshots } = host.plane.pool;
   host.world.backing.set(ID, DB.replicas[0].sizeBytes);
   host.world.contents.set(ID, 'good');
   await snapshots.capture(ctx, replicaOf(DB), 'good', ignore);
@@ -79,8 +79,8 @@ it('wipes nothing in a shared pool', async () => {
   expect(content()).toBe('live');
 });
 
-it('gives the store a check that fails once the rollback has lost the volume', async () => {
-  host.plane.store.snapshots.rollBack = async (_ctx, _replica, { confirm }) => {
+it('gives the pool a check that fails once the rollback has lost the volume', async () => {
+  host.plane.pool.snapshots.rollBack = async (_ctx, _replica, { confirm }) => {
     await host.writeUnseen(volumeIs({}));
     await confirm?.();
     return 2;

@@ -288,7 +288,7 @@ it('formats a volume again that returns to a time before its first mount', async
 it.each([true, false])('claims the space of the new data until the end; canceled: %s', async (isCanceled) => {
   const cluster = await start();
   const release = vi.fn();
-  vi.spyOn(cluster.hosts.one.plane.store.claims, 'add').mockResolvedValueOnce({
+  vi.spyOn(cluster.hosts.one.plane.pool.claims, 'add').mockResolvedValueOnce({
     setCopied: vi.fn(),
     release,
   });
@@ -307,7 +307,7 @@ it('changes no volume and stops no container if one volume has no room, and cann
   const cluster = await start();
   await cluster.run('one', 'app', 'db');
   cluster.hosts.two.plane.world.fullPool = true;
-  vi.spyOn(cluster.hosts.two.plane.store.snapshots, 'exchangeClaim').mockResolvedValue(null);
+  vi.spyOn(cluster.hosts.two.plane.pool.snapshots, 'exchangeClaim').mockResolvedValue(null);
   const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
   expect([state, error]).toEqual(['failed', expect.stringContaining('pool default')]);
   expect([await contents(cluster), cluster.actions]).toEqual([['new', 'new'], []]);
@@ -321,7 +321,7 @@ it.each([
   async (node, state, content) => {
     const cluster = await start();
     await cluster.run('one', 'app', 'files');
-    const { snapshots } = cluster.hosts[node].plane.store;
+    const { snapshots } = cluster.hosts[node].plane.pool;
     vi.spyOn(snapshots, 'rollBack').mockRejectedValueOnce(new AppError('no_space', 'pool default is full'));
     expect(await rollBack(cluster, { volumes: ['db', 'files'] })).toMatchObject({ state });
     expect([await contents(cluster), cluster.running()]).toEqual([[content, content], ['app']]);
@@ -405,10 +405,10 @@ it.each([
   '%s if the volume would share 4096 bytes afterwards, and the pool can reserve %i',
   async (_, roomBytes, state, content, snapshot) => {
     const cluster = await start();
-    const { snapshotSpace, store } = cluster.plugin('one').deps;
+    const { pools, snapshotSpace } = cluster.plugin('one').deps;
     let held = 0;
     const room = stub<Room>({ release: () => void (held -= 1) });
-    vi.spyOn(store.snapshots, 'exchangeClaim').mockResolvedValue(4096);
+    vi.spyOn(pools.of('default').snapshots, 'exchangeClaim').mockResolvedValue(4096);
     vi.spyOn(snapshotSpace, 'reserve').mockImplementation((_ctx, { source }) => {
       // The first request is that for the copy.
       if (source === undefined || 'name' in source || source.allocatedBytes > roomBytes)
@@ -430,7 +430,7 @@ it.each([
 it('keeps the snapshot if the copy fails for another reason than space', async () => {
   const cluster = await startWithoutRoom();
   cluster.hosts.one.plane.world.fullPool = false;
-  const { snapshots } = cluster.hosts.one.plane.store;
+  const { snapshots } = cluster.hosts.one.plane.pool;
   vi.spyOn(snapshots, 'prepareRollBack').mockRejectedValue(
     new AppError('conflict', 'the snapshot is damaged'),
   );

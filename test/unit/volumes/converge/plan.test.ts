@@ -138,7 +138,7 @@ describe('a plan', () => {
       ['updateTarget', 'markReady'],
     ],
     [
-      'the decision of the store if a restored volume has data in the trash and in its place',
+      'the decision of the pool if a restored volume has data in the trash and in its place',
       { volume: withActiveReplica(volume, { state: 'restoring' }) },
       { isInTrash: true },
       ['restoreReplica'],

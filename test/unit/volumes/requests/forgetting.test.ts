@@ -4,8 +4,9 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { requirePool } from '../../../../src/dataplane/pools/file/pool-identity.js';
+import { requireData } from '../../../../src/dataplane/pools/file/pool-identity.js';
 import { LostDataError } from '../../../../src/dataplane/pools/pool.js';
+import { createPools } from '../../../../src/dataplane/pools/pools.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -82,7 +83,7 @@ const emptyPool = async () => {
   const paths = createHostPaths(directory, '/mnt');
   const { mkdir } = await import('node:fs/promises');
   await mkdir(paths.view(paths.pool('default')), { recursive: true });
-  return requirePool(paths, 'default').then(
+  return requireData(paths, 'default').then(
     () => new AppError('internal', 'the pool is not empty'),
     (reason: unknown) => AppError.from(reason),
   );
@@ -105,7 +106,8 @@ it('a volume is forgotten only if its host reports that its data may be lost', a
 });
 
 it('on another host, "docker volume rm" fails at once with the reason and the remedy', async () => {
-  const deps = { node: 'h1', records: known, ...createFakeDataPlane() };
+  const { access, pools, protection, targets } = createFakeDataPlane();
+  const deps = { node: 'h1', records: known, access, pools: createPools(pools), protection, targets };
   await checkRemovable(ctx, deps, known.volume('db')!);
   await report(await emptyPool());
   await expect(checkRemovable(ctx, deps, known.volume('db')!)).rejects.toThrow(

@@ -1,12 +1,14 @@
 /** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { Pool } from '../../../../src/dataplane/pools/pool.js';
+import type { Pools } from '../../../../src/dataplane/pools/pools.js';
 import type { PoolDisk } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
-import { noClaims } from '../../../fakes/pool.js';
+import { stub } from '../../../support/stub.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -123,14 +125,17 @@ function start(node: string): Balloons {
         return Promise.resolve(false);
       },
     },
-    store: {
-      claims: noClaims,
-      diskOf: () => Promise.resolve(disk()),
-      usage: ({ volumeId: id }) => {
-        const volume = volumes.get(id);
-        return Promise.resolve(volume ? { allocatedBytes: allocatedBy(volume), idleBytes: 0 } : null);
-      },
-    },
+    pools: stub<Pools>({
+      of: () =>
+        stub<Pool>({
+          recountClaims: () => Promise.resolve(),
+          disk: () => Promise.resolve(disk()),
+          usage: ({ volumeId: id }) => {
+            const volume = volumes.get(id);
+            return Promise.resolve(volume ? { allocatedBytes: allocatedBy(volume), idleBytes: 0 } : null);
+          },
+        }),
+    }),
     records: {
       volumes: () => [...volumes.keys()].map(recordOf),
       readableTarget: targetOf,

@@ -1,5 +1,6 @@
 /** What a host learns about the pool of a volume that another host stores. */
 import { expect, it } from 'vitest';
+import type { Pools } from '../../../../src/dataplane/pools/pools.js';
 import { AppError } from '../../../../src/errors.js';
 import type { LinkCalls } from '../../../../src/cluster/link/link.js';
 import type { NodeRecord } from '../../../../src/cluster/state/records.js';
@@ -14,8 +15,9 @@ const RECORDED = { sizeBytes: 1000, freeBytes: 0 };
 function query(request: LinkCalls['request'], pools: NodeRecord['pools'] = { default: RECORDED }) {
   const storing = stub<NodeRecord>({ id: 'node-a', pools });
   const records = stub<VolumeRecords>({ nodeRecords: () => [storing], nodeName: () => 'web1' });
-  const store = { diskOf: () => Promise.reject(new Error('this host has no such pool')) };
-  return queryPoolSpace(ctx, { node: 'node-b', records, store, link: { request } }, readyVolume);
+  // This host has no such pool.
+  const ownPools = stub<Pools>({});
+  return queryPoolSpace(ctx, { node: 'node-b', records, pools: ownPools, link: { request } }, readyVolume);
 }
 
 it('prefers the answer of the host to its record', async () => {

@@ -84,8 +84,8 @@ describe('the regular check', () => {
   });
 
   it('spares a volume that was restored and removed again since it has listed the trash', async () => {
-    const listed = await host.plane.store.listTrash('all');
-    vi.spyOn(host.plane.store, 'listTrash').mockResolvedValue(listed);
+    const listed = await host.plane.pool.listTrash();
+    vi.spyOn(host.plane.pool, 'listTrash').mockResolvedValue(listed);
     putInTrash(3_600_000);
     await tidy();
     expect(hasData()).toBe(true);
@@ -110,7 +110,7 @@ describe('the regular check', () => {
   });
 
   it('keeps the record of data that a list has missed', async () => {
-    vi.spyOn(host.plane.store, 'listTrash').mockResolvedValue([]);
+    vi.spyOn(host.plane.pool, 'listTrash').mockResolvedValue([]);
     await tidy();
     expect(await recordInTrash()).not.toBeNull();
   });
@@ -148,10 +148,10 @@ describe('a deletion for good', () => {
 });
 
 it('lets no restore take data out while its purge runs', async () => {
-  const { store } = host.plane;
-  const purge = store.purge.bind(store);
+  const { pool } = host.plane;
+  const purge = pool.purge.bind(pool);
   let takingOut: Promise<unknown> = Promise.resolve();
-  vi.spyOn(store, 'purge').mockImplementation(async (replica) => {
+  vi.spyOn(pool, 'purge').mockImplementation(async (replica) => {
     takingOut = host.deps.trash.takeOut(ctx, replicaOf(DB)).catch((reason: unknown) => reason);
     await setImmediate();
     await purge(replica);

@@ -202,7 +202,7 @@ describe('a removed volume', () => {
 
   it('costs a regular check no second look into its pool', async () => {
     await deleted('db');
-    const findInTrash = vi.spyOn(host.plane.store, 'findInTrash');
+    const findInTrash = vi.spyOn(host.plane.pool, 'findInTrash');
     await tidy();
     expect([findInTrash.mock.calls, [...home.trash.pools()]]).toEqual([[], ['default']]);
   });
@@ -350,14 +350,14 @@ describe('a removed volume', () => {
   it('has no problem after its restore if it was removed in the middle of a check', async () => {
     await create('db');
     const removals: Promise<void>[] = [];
-    vi.spyOn(host.plane.store, 'sizeOf').mockImplementationOnce(async () => {
+    vi.spyOn(host.plane.pool, 'sizeOf').mockImplementationOnce(async () => {
       removals.push(remove('db', other));
       await eventually(() => {
         expect(home.service.inspectAll().map(({ status }) => status.state)).not.toContain('ready');
       });
       return GIB;
     });
-    const maintain = vi.spyOn(host.plane.store, 'maintain');
+    const maintain = vi.spyOn(host.plane.pool, 'maintain');
     await home.call(() => home.upkeep.reconcile(ctx));
     await Promise.all(removals);
     expect([removals.length, maintain.mock.calls]).toEqual([1, []]);
@@ -392,9 +392,9 @@ describe('a command that lacks room', () => {
   it('does not purge for a new volume, and works after its advice was followed', async () => {
     const ids = [await deleted('one'), await deleted('two')];
     leaveFree(RESERVE / 2);
-    const { store } = host.plane;
-    vi.spyOn(store, 'requireSpace').mockImplementation(async (pool) => {
-      if ((await store.diskOf(pool)).freeBytes < RESERVE) throw full;
+    const { pool } = host.plane;
+    vi.spyOn(pool, 'requireSpace').mockImplementation(async () => {
+      if ((await pool.disk()).freeBytes < RESERVE) throw full;
     });
     await expect(create('thin')).rejects.toThrow(ADVICE);
     await expect(create('thick', { provision: 'thick' })).rejects.toThrow(ADVICE);
@@ -408,8 +408,8 @@ describe('a command that lacks room', () => {
   it('does not purge for a thick volume that grows', async () => {
     const ids = [await deleted('one'), await deleted('two')];
     await create('thick', { size: '1G', provision: 'thick' });
-    vi.spyOn(host.plane.store, 'usage').mockResolvedValue({ allocatedBytes: GIB, idleBytes: 0 });
-    vi.spyOn(host.plane.store, 'grow').mockRejectedValue(full);
+    vi.spyOn(host.plane.pool, 'usage').mockResolvedValue({ allocatedBytes: GIB, idleBytes: 0 });
+    vi.spyOn(host.plane.pool, 'grow').mockRejectedValue(full);
     leaveFree(RESERVE + GIB);
     const key = keys.volume('thick');
     const read = async () => records.volume.decode(key, (await memory.get(ctx, key))!.value);
@@ -438,7 +438,7 @@ describe('a command that lacks room', () => {
 
   it('deletes nothing if a removed volume does not fit into the trash, until the user says so', async () => {
     const [earlier, id] = [await deleted('earlier'), await create('db')];
-    vi.spyOn(host.plane.store, 'trash').mockRejectedValue(full);
+    vi.spyOn(host.plane.pool, 'trash').mockRejectedValue(full);
     await expect(remove('db')).rejects.toThrow('docker openebs volume rm --now db');
     expect([inTrash(), [...world().backing.keys()]]).toEqual([[earlier], [id]]);
     await removeNow('db');
@@ -447,9 +447,9 @@ describe('a command that lacks room', () => {
 
   it('keeps a volume that has reached the trash before the error', async () => {
     const id = await create('db');
-    const { store } = host.plane;
-    const move = store.trash.bind(store);
-    vi.spyOn(store, 'trash').mockImplementationOnce((...args) =>
+    const { pool } = host.plane;
+    const move = pool.trash.bind(pool);
+    vi.spyOn(pool, 'trash').mockImplementationOnce((...args) =>
       move(...args).then(() => Promise.reject(full)),
     );
     await remove('db');
@@ -482,7 +482,7 @@ describe('a disk that runs short', () => {
   it('keeps its trash if only claims have taken its free space', async () => {
     const id = await deleted('db');
     const disk = { id: 'disk', sizeBytes: DISK_BYTES, freeBytes: 0, claimedBytes: GIB, rootFreeBytes: GIB };
-    vi.spyOn(host.plane.store, 'diskOf').mockResolvedValue(disk);
+    vi.spyOn(host.plane.pool, 'disk').mockResolvedValue(disk);
     await tidy();
     expect(inTrash()).toEqual([id]);
   });
@@ -501,7 +501,7 @@ describe('a disk that runs short', () => {
   it('purges the oldest volumes, and waits for the disk once', async () => {
     const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
     leaveFree(0);
-    const awaitRelease = vi.spyOn(host.plane.store, 'awaitRelease');
+    const awaitRelease = vi.spyOn(host.plane.pool, 'awaitRelease');
     await reclaim(2 * GIB);
     expect([inTrash(), listed(), awaitRelease.mock.calls.length]).toEqual([ids.slice(2), ids.slice(2), 1]);
   });
@@ -543,10 +543,10 @@ describe('a disk that runs short', () => {
 
   it('keeps a volume restorable when it purges a copy of it in another pool', async () => {
     const id = await deleted('db');
-    const { store } = host.plane;
-    const copies = (await store.listTrash()).map((data) => ({ ...data, pool: 'copy' }));
-    vi.spyOn(store, 'listTrash').mockResolvedValueOnce(copies);
-    const purge = vi.spyOn(store, 'purge').mockResolvedValueOnce();
+    const { pool } = host.plane;
+    const copies = (await pool.listTrash()).map((data) => ({ ...data, pool: 'copy' }));
+    vi.spyOn(pool, 'listTrash').mockResolvedValueOnce(copies);
+    const purge = vi.spyOn(host.plane.pools.of('copy'), 'purge').mockResolvedValueOnce();
     await reclaim(Infinity, 'copy');
     await tidy();
     expect(purge.mock.calls).toMatchObject([[{ pool: 'copy' }]]);
@@ -556,7 +556,7 @@ describe('a disk that runs short', () => {
 
   it('goes on after a volume that it cannot purge, which can still be restored', async () => {
     const [stuck] = [await deleted('one'), await deleted('two')];
-    vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
+    vi.spyOn(host.plane.pool, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
     leaveFree(0);
     await reclaim(GIB);
     expect([inTrash(), listed()]).toEqual([[stuck], [stuck]]);
@@ -674,7 +674,7 @@ describe('a purge before its time', () => {
     const log = createLog('silent');
     const info = vi.spyOn(log, 'info');
     await home.call(() => home.trashService.remove({ ...ctx, log }, asked, { now: true }));
-    vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
+    vi.spyOn(host.plane.pool, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
     await reclaim(Infinity);
     await restartHome({ trashKeepMs: 0 });
     listen();

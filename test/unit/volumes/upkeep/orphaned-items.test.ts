@@ -2,17 +2,19 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { createPools } from '../../../../src/dataplane/pools/pools.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
-import { createFileStore } from '../../../../src/dataplane/pools/file/file-pool.js';
+import { createFilePools } from '../../../../src/dataplane/pools/file/file-pool.js';
 import type { TargetObservation } from '../../../../src/dataplane/vsm/targets.js';
 import { VOLUME_ID } from '../../../../src/dataplane/volume-id.js';
 import { createLog } from '../../../../src/log.js';
 import type { TargetRecord } from '../../../../src/cluster/state/records.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
 import { newVolumeId } from '../../../../src/volumes/records/volume.js';
-import { storeMounter } from '../../../fakes/mounter.js';
+import { poolMounter } from '../../../fakes/mounter.js';
+import { asSharedPool } from '../../../fakes/pool.js';
 import { stub } from '../../../support/stub.js';
 
 let root: string;
@@ -32,10 +34,18 @@ interface Use {
 }
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+
+/** The directory `ceph` stands in for a shared pool. */
+function startPools() {
+  const files = createFilePools({ paths: createHostPaths(root, '/mnt'), mounter: poolMounter });
+  const of = (name: string) => asSharedPool(files.of(name));
+  return createPools(files, [{ has: (name) => name === 'ceph', names: () => Promise.resolve([]), of }]);
+}
+
 const look = (containers: string[], isAlive = false, { here = [], elsewhere = [] }: Use = {}) =>
   findOrphanedItems(ctx, {
     access: { list: () => Promise.resolve([...here]) },
-    store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: storeMounter }),
+    pools: startPools(),
     targets: {
       observe: (_ctx, { volumeId: id }) =>
         Promise.resolve(
@@ -53,7 +63,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     hostPathOf: (directory) => directory.replace(root, '/docker'),
     roles: { list: () => Promise.resolve(containers) },
     node: 'NOW',
-    isSharedPool: (pool) => pool === 'ceph',
+
     records: {
       hasRecordOf: (id) => id.startsWith('vknown'),
       isOfCluster: () => true,

@@ -1,4 +1,4 @@
-/** What the RBD store does in a Ceph that holds back writes. */
+/** What a Ceph pool does in a Ceph that holds back writes. */
 import { once } from 'node:events';
 import { beforeEach, expect, it } from 'vitest';
 import type { Ceph, CephPool } from '../../../../../../src/dataplane/pools/ceph/client/ceph.js';

@@ -10,8 +10,8 @@ import {
   rejectPoolInMemory,
 } from '../../../../../../src/dataplane/pools/file/disks/memory.js';
 import {
-  createFileStore,
-  type FileStoreOptions,
+  createFilePools,
+  type FilePoolOptions,
 } from '../../../../../../src/dataplane/pools/file/file-pool.js';
 import type { Pass } from '../../../../../../src/dataplane/pools/transfers.js';
 import { createLog } from '../../../../../../src/log.js';
@@ -110,14 +110,16 @@ it('refuses a device or a directory in memory for a new pool, also behind a link
 });
 
 it('a pool in memory gets no volume by a create or a move, and keeps those that it has usable', async () => {
-  const store = createFileStore({ paths, mounter: stub<FileStoreOptions['mounter']>({}) });
+  const pools = createFilePools({ paths, mounter: stub<FilePoolOptions['mounter']>({}) });
   const replica = { pool: 'fast', volumeId: 'v111111111', sizeBytes: 2 ** 20, generation: 1, isThick: false };
   const other = { ...replica, volumeId: 'v222222222' };
   const format = () => Promise.resolve(false);
-  await store.create(ctx, replica, format);
+  await pools.of(replica.pool).create(ctx, replica, format);
   mount(`${POOL} tmpfs none`);
-  await expect(store.create(ctx, other, format)).rejects.toThrow('pool fast is in memory');
-  await expect(store.transfers.receive(ctx, other, stub<Pass>({}))).rejects.toThrow('pool fast is in memory');
-  expect(await store.sizeOf(other)).toBeNull();
-  await store.verify(replica);
+  await expect(pools.of(other.pool).create(ctx, other, format)).rejects.toThrow('pool fast is in memory');
+  await expect(pools.of(other.pool).transfers.receive(ctx, other, stub<Pass>({}))).rejects.toThrow(
+    'pool fast is in memory',
+  );
+  expect(await pools.of(other.pool).sizeOf(other)).toBeNull();
+  await pools.of(replica.pool).verify(replica);
 });
