@@ -17,7 +17,7 @@ import type { CandidateHost, RankedHost, HostVerdict, Workload } from '../cluste
 import type { PopulatingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
 import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
-import { checkRepositoryOption } from './records/backup-plan.js';
+import { checkRepositoryOption } from '../services/backups/backup-plan.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
 import { queryHostPools } from './space/pool-query.js';
 import { trashHint } from './trash/deleted-volumes.js';

@@ -6,7 +6,7 @@ import { Integrity } from '../../src/services/backups/repositories/integrity.js'
 import { AllowedRepositories } from '../../src/services/backups/restic/allowed-repositories.js';
 import type { BackupRequest, Repository } from '../../src/services/backups/restic/restic.js';
 import type { BackupReports } from '../../src/services/backups/watch/backup-reports.js';
-import { Notifications } from '../../src/services/backups/watch/notifications.js';
+import { Notifications } from '../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../src/context.js';
 import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';

@@ -17,7 +17,7 @@ import {
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
 import { keys } from '../../src/cluster/state/keys.js';
-import { repositoryRecord } from '../../src/cluster/state/repository-record.js';
+import { repositoryRecord } from '../../src/services/backups/repositories/repository-record.js';
 import type { State } from '../../src/cluster/state/state.js';
 import type { KnownVolumes } from '../../src/volumes/records/known-volumes.js';
 import { eventually } from '../support/eventually.js';

@@ -6,7 +6,7 @@ import {
   restoreRequestShape,
 } from '../../src/services/backups/restore/restore-requests.js';
 import { Restores } from '../../src/services/backups/restore/restores.js';
-import { Notifications } from '../../src/services/backups/watch/notifications.js';
+import { Notifications } from '../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../src/services/backups/watch/reports.js';
 import { adminClientOf, type Engine } from '../../src/cli/clients.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';

@@ -1,7 +1,7 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
 import { type Backup, VOLUME_FILE } from '../../src/services/backups/format.js';
 import { type BackupWatch, buildBackupWatch } from '../../src/services/backups/watch/build.js';
-import { Notifications } from '../../src/services/backups/watch/notifications.js';
+import { Notifications } from '../../src/cluster/notifications/notifications.js';
 import type { VerificationRequest } from '../../src/services/backups/watch/verification.js';
 import { backupFindings } from '../../src/services/backups/cli/status.js';
 import type { Documents } from '../../src/cli/status/finding.js';

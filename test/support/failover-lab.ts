@@ -1,6 +1,6 @@
 /** Three hosts with a protected shop, whose data is in Ceph or on the third host. */
 import { expect } from 'vitest';
-import type { FailoverRecord } from '../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../src/services/failover/failover-record.js';
 import { addCephPool, type CephOptions, type LabCeph, startCeph } from './ceph.js';
 import { installCephClient } from './ceph-client.js';
 import { withCli } from './cli.js';

@@ -18,9 +18,9 @@ import { cloneKind } from '../../src/services/snapshots/clone.js';
 import { rollbackKind } from '../../src/services/snapshots/rollback.js';
 import { snapshotKind } from '../../src/services/snapshots/snapshot-kind.js';
 import { cephPoolRecord } from '../../src/cluster/state/ceph-pool-record.js';
-import { failoverRecord, projectEviction } from '../../src/cluster/state/failover-record.js';
+import { failoverRecord, projectEviction } from '../../src/services/failover/failover-record.js';
 import { records } from '../../src/cluster/state/records.js';
-import { repositoryRecord } from '../../src/cluster/state/repository-record.js';
+import { repositoryRecord } from '../../src/services/backups/repositories/repository-record.js';
 import { stub } from '../support/stub.js';
 
 /** By record or kind of operation: the text fields that are only shown, compared, or used as keys of other records. */
@@ -88,7 +88,7 @@ const kinds: Readonly<Record<string, readonly OperationKind[]>> = {
   'src/services/moves/move.ts': [moveKind(stub({}))],
   'src/operations/resize.ts': [resizeKind(stub({}))],
   'src/services/snapshots/clone.ts': [cloneKind(stub({}))],
-  'src/services/snapshots/populating/populating-kind.ts': [restoreKind(stub({}))],
+  'src/operations/populating/populating-kind.ts': [restoreKind(stub({}))],
   'src/services/snapshots/rollback.ts': [rollbackKind(stub({}))],
   'src/services/snapshots/snapshot-kind.ts': [snapshotKind(stub({}))],
 };

@@ -3,7 +3,7 @@ import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import { failoverRecord } from '../state/failover-record.js';
+import { failoverRecord } from '../../services/failover/failover-record.js';
 import { keys } from '../state/keys.js';
 import { type PeerRecord, records } from '../state/records.js';
 import { unchanged } from '../state/transaction.js';

@@ -115,7 +115,7 @@ const reservation = z.looseObject({
 /** The part of a volume's record that names the operation which has reserved it. */
 export type Reservation = z.infer<typeof reservation>;
 
-/** An operation writes files into the volume, and no container may mount it before they are complete (services/snapshots/populating/). */
+/** An operation writes files into the volume, and no container may mount it before they are complete (operations/populating/). */
 const populating = z.looseObject({
   /** ID and kind of the operation, and the node that runs it. */
   operation: id,

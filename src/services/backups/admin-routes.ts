@@ -1,7 +1,7 @@
 /** The routes for repositories, and for making, verifying and restoring backups. */
 import { z } from 'zod';
 import { get, post, remove } from '../../admin/route.js';
-import { repositoryAccessShape } from '../../cluster/state/repository-record.js';
+import { repositoryAccessShape } from './repositories/repository-record.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { notificationKinds } from '../../lib/notification-kinds.js';
@@ -13,7 +13,7 @@ import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
 import { beginRequestShape, type RestoreRequests, restoreRequestShape } from './restore/restore-requests.js';
-import type { Notifications } from './watch/notifications.js';
+import type { Notifications } from '../../cluster/notifications/notifications.js';
 import type { Verifications } from './watch/verification.js';
 
 declare module '../../admin/contract.js' {

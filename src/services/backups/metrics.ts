@@ -1,5 +1,5 @@
 import { mapped, type MetricGroup } from '../../registrator/metric-group.js';
-import type { BackupHealth } from '../../volumes/records/backup-health.js';
+import type { BackupHealth } from './backup-health.js';
 
 export interface BackupsHealth {
   /** By the names of the volumes of all hosts, so that a host that is down does not take its alerts with it. */

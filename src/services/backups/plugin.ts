@@ -1,6 +1,6 @@
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
-import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
+import { backupHealthOfAll } from './backup-health.js';
 import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';

@@ -7,7 +7,7 @@ import { AppError } from '../../errors.js';
 import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { bundleShape } from '../projects/sending/bundle.js';
-import { failoverName, bundleVersion } from '../../cluster/state/failover-record.js';
+import { failoverName, bundleVersion } from './failover-record.js';
 import { titleOf } from './records.js';
 
 /** Checks a `StandbyBundle`. */

@@ -1,7 +1,7 @@
 /** Reads and writes the records of the projects that have asked for failover. */
 import type { Ctx } from '../../context.js';
 import { SINGLE_CONTAINER } from '../../lib/container-labels.js';
-import { type FailoverRecord, failoverRecord } from '../../cluster/state/failover-record.js';
+import { type FailoverRecord, failoverRecord } from './failover-record.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { State, Transaction } from '../../cluster/state/state.js';

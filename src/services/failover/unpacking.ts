@@ -9,7 +9,7 @@ import type { Bundle } from '../projects/sending/bundle.js';
 import { syncCopies } from '../projects/sending/routes.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
-import type { FailoverRecord } from '../../cluster/state/failover-record.js';
+import type { FailoverRecord } from './failover-record.js';
 import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
 import type { StandbyBundle } from './bundles.js';

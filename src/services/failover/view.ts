@@ -1,5 +1,5 @@
 /** Shows the records of all hosts to users. */
-import type { FailoverRecord } from '../../cluster/state/failover-record.js';
+import type { FailoverRecord } from './failover-record.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from './deps.js';
 import { containerNameOf } from './records.js';

@@ -1,7 +1,7 @@
 /** What imports need from the rest of the plugin. */
 import type { DockerClient } from '../../docker/client.js';
 import type { Operations } from '../../operations/operations.js';
-import type { Populator } from '../snapshots/populating/populator.js';
+import type { Populator } from '../../operations/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { Directories } from './directories.js';
 

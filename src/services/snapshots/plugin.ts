@@ -4,7 +4,7 @@ import type { ServicePlugin } from '../service.js';
 import { snapshotRoutes } from './admin-routes.js';
 import { buildSnapshots } from './build.js';
 import { snapshotMetrics } from './metrics.js';
-import type { Populator } from './populating/populator.js';
+import type { Populator } from '../../operations/populating/populator.js';
 import type { PrivateSnapshots } from './private-snapshots.js';
 import type { Rollbacks } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';

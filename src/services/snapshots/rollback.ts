@@ -25,7 +25,7 @@ import {
   type RollbackReplicas,
   replicaRollbackShape,
   rollbackRoutes,
-} from './rollback-replicas.js';
+} from '../../operations/rollback-replicas.js';
 import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
 

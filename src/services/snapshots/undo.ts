@@ -8,9 +8,9 @@ import { StoppedContainers, type StoppedContainersDeps } from '../../operations/
 import { serveVolumeUsers, VolumeUsers, type VolumeUsersDeps } from '../../operations/volume-users.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import { type CloneDeps, cloneKind } from './clone.js';
-import type { Populator } from './populating/populator.js';
-import { type PopulatorDeps, HostPopulator } from './populating/host-populator.js';
-import { RollbackReplicas, type RollbackReplicasDeps } from './rollback-replicas.js';
+import type { Populator } from '../../operations/populating/populator.js';
+import { type PopulatorDeps, HostPopulator } from '../../operations/populating/host-populator.js';
+import { RollbackReplicas, type RollbackReplicasDeps } from '../../operations/rollback-replicas.js';
 import { beginRollback, rollbackKind } from './rollback.js';
 import type { Rollbacks } from './rollbacks.js';
 import { SnapshotSchedules } from './schedules.js';

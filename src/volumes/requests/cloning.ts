@@ -20,7 +20,7 @@ import { isUnavailable } from '../records/liveness.js';
 import type { VolumeKey } from '../records/volume-records.js';
 import { controllerOf, isShared, optionsOf, storingNode } from '../records/volume.js';
 import { drainedNodeError } from '../volume-errors.js';
-import { checkRepositoryOption } from '../records/backup-plan.js';
+import { checkRepositoryOption } from '../../services/backups/backup-plan.js';
 
 /** The name of the kind of operation. Its parameters are the `VolumeKey` of the clone. */
 export const CLONE_OPERATION = 'clone';

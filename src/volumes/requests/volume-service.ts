@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import type { SnapshotSummary } from '../../cluster/state/records.js';
 import type { VolumeOptions } from '../../config/volume-options/options.js';
-import type { BackupProblem } from '../records/backup-health.js';
+import type { BackupProblem } from '../../services/backups/backup-health.js';
 
 /**
  * The volume operations behind Docker's driver protocol. All errors are AppErrors: a Docker user reads them as `create db:

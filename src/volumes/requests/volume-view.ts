@@ -10,7 +10,7 @@ import type {
   VolumeRecord,
 } from '../../cluster/state/records.js';
 import { inspectedOptions } from '../../config/volume-options/options.js';
-import { backupHealthOf } from '../records/backup-health.js';
+import { backupHealthOf } from '../../services/backups/backup-health.js';
 import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { DeletedVolume } from '../records/trash-records.js';

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { FailoversMessage } from '../../../src/services/failover/admin-routes.js';
 import type { StandbyBundle } from '../../../src/services/failover/bundles.js';
 import { readTar } from '../../../src/lib/tar.js';
-import type { FailoverRecord } from '../../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../../src/services/failover/failover-record.js';
 import type { FailoverView } from '../../../src/services/failover/view.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';

@@ -14,7 +14,7 @@ import type { Repositories } from '../repositories/repositories.js';
 import type { AllowedRepositories } from '../restic/allowed-repositories.js';
 import type { Restic } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
-import type { Notifications } from '../watch/notifications.js';
+import type { Notifications } from '../../../cluster/notifications/notifications.js';
 
 /** The parts of this host. */
 export interface MakingDeps extends Pick<

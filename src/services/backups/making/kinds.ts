@@ -6,8 +6,8 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import { keys } from '../../../cluster/state/keys.js';
 import { records as codecs } from '../../../cluster/state/records.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
-import { releasedUpTo } from '../../../volumes/records/backup-health.js';
-import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import { releasedUpTo } from '../backup-health.js';
+import { backupPlanOf } from '../backup-plan.js';
 import type { Backup } from '../format.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';

@@ -19,7 +19,7 @@ import {
   type Schedule,
 } from '../../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { lineageOf } from '../../../volumes/records/backup-plan.js';
+import { lineageOf } from '../backup-plan.js';
 import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
 
 /** A volume with its schedule. */

@@ -17,7 +17,7 @@ import { isProjectName } from '../../projects/manifest.js';
 import { findVolume, keyOf } from '../../snapshots/hosts.js';
 import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/private-snapshots.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { lineageOf } from '../../../volumes/records/backup-plan.js';
+import { lineageOf } from '../backup-plan.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isRestoring } from '../../../volumes/records/volume.js';
 import type { Backup, BackupIdentity } from '../format.js';

@@ -17,7 +17,7 @@ import type { OperationKind } from '../../../operations/operation.js';
 import type { Attempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import { findVolume, keyOf } from '../../snapshots/hosts.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
-import { type BackupPlan, backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf, isControlledBy } from '../../../volumes/records/volume.js';

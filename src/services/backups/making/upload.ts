@@ -8,7 +8,7 @@ import type { PlacedCopy } from '../../snapshots/private-snapshots.js';
 import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { formatOptions } from '../../../config/volume-options/options.js';
-import { backupPlanOf, schedulesOf } from '../../../volumes/records/backup-plan.js';
+import { backupPlanOf, schedulesOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { controllerOf, optionsOf, poolOf, replicaOf } from '../../../volumes/records/volume.js';
 import {

@@ -4,7 +4,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { few, quote } from '../../../lib/text.js';
 import type { Configuration } from '../../projects/manifest.js';
-import { lineageOf } from '../../../volumes/records/backup-plan.js';
+import { lineageOf } from '../backup-plan.js';
 import { hasFiles } from '../format.js';
 import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
 import { readProjectBackup } from '../restore/descriptions.js';

@@ -2,9 +2,9 @@
 import type { Ctx } from '../../../context.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
-import { repositoryRecord } from '../../../cluster/state/repository-record.js';
+import { repositoryRecord } from './repository-record.js';
 import type { Entry, State } from '../../../cluster/state/state.js';
-import { missingRepositoryError } from '../../../volumes/records/backup-plan.js';
+import { missingRepositoryError } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 
 /** Reads the records of repositories. In each list, the default one comes first. */

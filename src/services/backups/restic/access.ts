@@ -1,7 +1,7 @@
 /** What a job needs to reach a repository. Each secret goes into a file. */
 import type { z } from 'zod';
 import type { JobFile, JobMount } from '../../../dataplane/jobs/jobs.js';
-import type { repositoryAccessShape } from '../../../cluster/state/repository-record.js';
+import type { repositoryAccessShape } from '../repositories/repository-record.js';
 import { parseLocation } from './location.js';
 
 /** A repository that may have no record yet. */

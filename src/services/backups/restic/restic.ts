@@ -15,7 +15,7 @@
 import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';
 import { AppError, type ErrorCode } from '../../../errors.js';
-import type { RepositoryRecord } from '../../../cluster/state/repository-record.js';
+import type { RepositoryRecord } from '../repositories/repository-record.js';
 import type { Backup, BackupIdentity } from '../format.js';
 import type { VolumeImage } from './image.js';
 

@@ -14,8 +14,8 @@ import {
   populatingKind,
   type PopulatingKindDeps,
   type RunningPopulation,
-} from '../../snapshots/populating/populating-kind.js';
-import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/populating/space.js';
+} from '../../../operations/populating/populating-kind.js';
+import { rejectUnlessRoom, type RoomDeps } from '../../../operations/populating/space.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';

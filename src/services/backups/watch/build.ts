@@ -4,7 +4,7 @@ import type { State } from '../../../cluster/state/state.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import { Integrity } from '../repositories/integrity.js';
 import type { Restic } from '../restic/restic.js';
-import { Notifications } from './notifications.js';
+import { Notifications } from '../../../cluster/notifications/notifications.js';
 import { Reports, type ReportsDeps } from './reports.js';
 import { VerificationSchedules } from './verification-schedules.js';
 import { type VerificationDeps, Verifications } from './verification.js';

@@ -4,12 +4,12 @@ import type { OwnEvents } from '../../../docker/own-events.js';
 import { hasCode } from '../../../errors.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
 import type { BackupSummary, SizeDrop } from '../../../cluster/state/records.js';
-import { backupHealthOfAll, describeDrop, releasedUpTo } from '../../../volumes/records/backup-health.js';
+import { backupHealthOfAll, describeDrop, releasedUpTo } from '../backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoredVolume, VolumeBackup } from './backup-reports.js';
-import type { Notifications } from './notifications.js';
+import type { Notifications } from '../../../cluster/notifications/notifications.js';
 
 /** Where the reports go. */
 export interface ReportsDeps {

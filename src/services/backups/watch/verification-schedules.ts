@@ -10,7 +10,7 @@ import type { Operations } from '../../../operations/operations.js';
 import { type DueRun, type Outcome, type Schedule, SCHEDULE_BACKOFF } from '../../../operations/schedules.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
-import { backupPlanOf } from '../../../volumes/records/backup-plan.js';
+import { backupPlanOf } from '../backup-plan.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { Reports } from './reports.js';
 import type { Verifications } from './verification.js';

@@ -1,6 +1,6 @@
 /** Follows a user who has started the project of an unavailable host by hand on this one. */
 import type { Ctx } from '../../../context.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';

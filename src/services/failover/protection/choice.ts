@@ -2,7 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { anywhere } from '../../../lib/placement.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
 import type { ProtectionDeps } from './deps.js';

@@ -15,7 +15,7 @@ import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
 import { asText } from '../../../lib/json.js';
-import { failoverName, type FailoverRecord } from '../../../cluster/state/failover-record.js';
+import { failoverName, type FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { storingNode } from '../../../volumes/records/volume.js';

@@ -1,7 +1,7 @@
 /** Decides how the host of a project changes its record. The functions here only compute. */
 import { isDeepStrictEqual } from 'node:util';
 import { ownVolumeNames } from '../../projects/manifest.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import type { Observed } from './observation.js';
 
 /** What a host has of a project. */

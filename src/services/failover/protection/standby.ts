@@ -7,7 +7,7 @@ import { AppError, hasCode } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { requireSharedEngine } from '../../projects/sending/routes.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { missingParents, obstaclesTo } from './fitness.js';

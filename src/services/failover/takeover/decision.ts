@@ -10,7 +10,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { asText } from '../../../lib/json.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { Comparison } from '../../../cluster/state/state.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';

@@ -8,7 +8,7 @@ import {
   type FailoverRecord,
   type ProjectEviction,
   projectEviction,
-} from '../../../cluster/state/failover-record.js';
+} from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import { decodeAll } from '../../../volumes/records/known-volumes.js';

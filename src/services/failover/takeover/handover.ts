@@ -9,7 +9,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import type { AttachmentRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { hasTarget, isStoredOn, sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { areMountable, successorOf, transfer } from './decision.js';

@@ -5,7 +5,7 @@ import { AppError } from '../../../errors.js';
 import { startContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import { saveContainer } from '../../projects/saved-container.js';
-import type { FailoverRecord } from '../../../cluster/state/failover-record.js';
+import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';
 import type { HeldContainer, HoldList } from './boot-hold.js';

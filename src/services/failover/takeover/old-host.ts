@@ -7,7 +7,7 @@ import type { SavedContainer } from '../../projects/manifest.js';
 import { observeNetwork } from '../../projects/observation.js';
 import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
 import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
-import type { ProjectEviction } from '../../../cluster/state/failover-record.js';
+import type { ProjectEviction } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';

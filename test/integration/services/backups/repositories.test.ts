@@ -24,7 +24,7 @@ import type { Link } from '../../../../src/cluster/link/link.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
-import { repositoryRecord } from '../../../../src/cluster/state/repository-record.js';
+import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../fakes/restic.js';

@@ -4,7 +4,7 @@ import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { decide } from '../../../../src/services/failover/takeover/decision.js';
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
-import { type FailoverRecord, failoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { BareHost, volumeIs, type Writes } from '../../../fakes/bare-host.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';

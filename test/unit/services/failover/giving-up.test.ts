@@ -10,7 +10,7 @@ import {
   failoverRecord,
   type ProjectEviction,
   projectEviction,
-} from '../../../../src/cluster/state/failover-record.js';
+} from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import {

@@ -4,7 +4,7 @@ import {
   withCover,
   withPresence,
 } from '../../../../src/services/failover/protection/record-changes.js';
-import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 
 const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'] };
 const presence: Presence = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };

@@ -18,7 +18,7 @@ import type { Cover } from '../../../../src/services/failover/protection/record-
 import { checkRoute } from '../../../../src/services/failover/protection/routes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import { writeTar } from '../../../../src/lib/tar.js';
-import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';

@@ -16,7 +16,7 @@ import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/e
 import { MOST_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
 import { writeTar } from '../../../../src/lib/tar.js';
 import { saveContainer } from '../../../../src/services/projects/saved-container.js';
-import { type FailoverRecord, failoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';

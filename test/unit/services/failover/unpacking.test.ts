@@ -9,7 +9,7 @@ import { asText } from '../../../../src/lib/json.js';
 import { readTar, writeTar } from '../../../../src/lib/tar.js';
 import { startContainers } from '../../../../src/services/projects/lifecycle.js';
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
-import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';

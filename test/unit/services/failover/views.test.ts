@@ -5,7 +5,7 @@ import { failoverFindings } from '../../../../src/services/failover/cli/status.j
 import type { Documents } from '../../../../src/cli/status/finding.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { listFailovers } from '../../../../src/services/failover/view.js';
-import type { FailoverRecord } from '../../../../src/cluster/state/failover-record.js';
+import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { stub } from '../../../support/stub.js';
 
 const shop: FailoverRecord = {

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { relieveLostHosts } from '../../../../src/operations/lost-hosts.js';
-import { rejectUnlessRoom } from '../../../../src/services/snapshots/populating/space.js';
+import { rejectUnlessRoom } from '../../../../src/operations/populating/space.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
 import { SharedMoveCluster } from '../../../fakes/shared-move-cluster.js';

@@ -11,7 +11,7 @@ import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js
 import {
   type PopulatingKind,
   populatingKind,
-} from '../../../../src/services/snapshots/populating/populating-kind.js';
+} from '../../../../src/operations/populating/populating-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { type OperationRecord, records } from '../../../../src/cluster/state/records.js';
 import { NODES, type PluginParts } from '../../../fakes/snapshot-cluster.js';

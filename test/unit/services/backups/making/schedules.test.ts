@@ -8,7 +8,7 @@ import { repairRepository } from '../../../../../src/services/backups/cli/repair
 import type { AdminClient } from '../../../../../src/cli/clients.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
 import { PROJECT_LABEL } from '../../../../../src/lib/container-labels.js';
-import { backupHealthOf } from '../../../../../src/volumes/records/backup-health.js';
+import { backupHealthOf } from '../../../../../src/services/backups/backup-health.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/backup-cluster.js';
 import { fakeRepositories, fakeRepository } from '../../../../fakes/restic.js';

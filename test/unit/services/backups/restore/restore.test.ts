@@ -10,7 +10,7 @@ import {
   VOLUME_FILE,
 } from '../../../../../src/services/backups/format.js';
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
-import { Notifications } from '../../../../../src/services/backups/watch/notifications.js';
+import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
 import { backupFindings } from '../../../../../src/services/backups/cli/status.js';
 import type { Documents } from '../../../../../src/cli/status/finding.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';

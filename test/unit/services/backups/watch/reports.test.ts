@@ -5,7 +5,7 @@ import type { EventStreamStats } from '../../../../../src/docker/event-stream.js
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { keys } from '../../../../../src/cluster/state/keys.js';
 import { records } from '../../../../../src/cluster/state/records.js';
-import { backupHealthOfAll } from '../../../../../src/volumes/records/backup-health.js';
+import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';
 import { startPingServer } from '../../../../fakes/ping-server.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { WatchCluster } from '../../../../fakes/watch-cluster.js';

@@ -9,7 +9,7 @@ import {
   type Schedule,
 } from '../../lib/time-schedule.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../cluster/state/records.js';
-import type { KnownVolumes } from './known-volumes.js';
+import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
 
 /** When and where a volume is backed up. */
 export interface BackupPlan {

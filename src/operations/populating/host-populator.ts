@@ -9,29 +9,29 @@
 import { createHash } from 'node:crypto';
 import { mkdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
-import type { Ctx } from '../../../context.js';
-import { DATA_DIRECTORY } from '../../../dataplane/mounts/mountpoints.js';
-import { AppError, hasCode } from '../../../errors.js';
-import { failPoint } from '../../../lib/fail-points.js';
-import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
-import { nameByTime } from '../../../lib/snapshot-names.js';
-import type { Operations } from '../../../operations/operations.js';
-import type { Reservation, VolumeRecord } from '../../../cluster/state/records.js';
-import type { VolumeWork } from '../../../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../../../volumes/deps.js';
+import type { Ctx } from '../../context.js';
+import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { syncPath, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { nameByTime } from '../../lib/snapshot-names.js';
+import type { Operations } from '../operations.js';
+import type { Reservation, VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeWork } from '../../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
 import {
   chooseHost,
   type NewVolume,
   type OptionDeps,
   type PlaceDeps,
   readNewVolume,
-} from '../../../volumes/placement.js';
-import { fileSystemBytesOf } from '../../../volumes/records/growth.js';
-import { isHeldExclusively, parseVolumeName, replicaOf } from '../../../volumes/records/volume.js';
-import type { LocalVolumeService } from '../../../volumes/requests/local-service.js';
-import { takenNameError } from '../../../volumes/volume-errors.js';
+} from '../../volumes/placement.js';
+import { fileSystemBytesOf } from '../../volumes/records/growth.js';
+import { isHeldExclusively, parseVolumeName, replicaOf } from '../../volumes/records/volume.js';
+import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
+import { takenNameError } from '../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
-import type { Summaries } from '../summaries.js';
+import type { Summaries } from '../../services/snapshots/summaries.js';
 import type { Population, Populator, VolumeToCreate } from './populator.js';
 
 /** What it takes to populate the volumes of this host. */

@@ -1,13 +1,13 @@
 /** The URLs that are called after a backup, with a real HTTP server. */
 import { expect, it, onTestFinished } from 'vitest';
-import { redactText } from '../../../../../src/admin/redact.js';
-import type { Notice } from '../../../../../src/services/backups/watch/notification-call.js';
-import { Notifications } from '../../../../../src/services/backups/watch/notifications.js';
-import type { NotificationKind } from '../../../../../src/lib/notification-kinds.js';
-import { keys } from '../../../../../src/cluster/state/keys.js';
-import { createMemoryState } from '../../../../fakes/memory-state.js';
-import { startPingServer } from '../../../../fakes/ping-server.js';
-import { ctx } from '../../../../fakes/volume-host.js';
+import { redactText } from '../../../../src/admin/redact.js';
+import type { Notice } from '../../../../src/cluster/notifications/notification-call.js';
+import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
+import type { NotificationKind } from '../../../../src/lib/notification-kinds.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { startPingServer } from '../../../fakes/ping-server.js';
+import { ctx } from '../../../fakes/volume-host.js';
 
 const SECRET = 'c0ffee-1234';
 const success: Notice = { outcome: 'success', text: 'backed up db', otherProblems: [] };

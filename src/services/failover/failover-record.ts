@@ -1,6 +1,6 @@
 /** The format of the record of a project that has asked for failover. It contains no secret: those are in the bundle. */
 import { z } from 'zod';
-import { type Codec, codec } from './codec.js';
+import { type Codec, codec } from '../../cluster/state/codec.js';
 
 /** Checks the name of a Compose project, or `container.NAME`. It becomes a part of a path. */
 export const failoverName = z

@@ -2,11 +2,11 @@
 import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { urlToHttpOptions } from 'node:url';
-import { type Ctx, withDeadline } from '../../../context.js';
-import { AppError } from '../../../errors.js';
-import { formatDuration } from '../../../lib/duration.js';
-import { openHttp, readText } from '../../../lib/http-call.js';
-import type { NotificationKind } from '../../../lib/notification-kinds.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { formatDuration } from '../../lib/duration.js';
+import { openHttp, readText } from '../../lib/http-call.js';
+import type { NotificationKind } from '../../lib/notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {

@@ -1,12 +1,12 @@
 /** Ends an operation whose files cannot fit before it writes them. They would empty the trash, and take the last space of other volumes. */
-import type { Ctx } from '../../../context.js';
-import type { Pool } from '../../../dataplane/pools/pool.js';
-import { reserveOf, shortfallOf } from '../../../dataplane/pools/pool-space.js';
-import { AppError } from '../../../errors.js';
-import { formatSize } from '../../../lib/size.js';
-import type { VolumeRecord } from '../../../cluster/state/records.js';
-import type { VolumeDeps } from '../../../volumes/deps.js';
-import { replicaOf } from '../../../volumes/records/volume.js';
+import type { Ctx } from '../../context.js';
+import type { Pool } from '../../dataplane/pools/pool.js';
+import { reserveOf, shortfallOf } from '../../dataplane/pools/pool-space.js';
+import { AppError } from '../../errors.js';
+import { formatSize } from '../../lib/size.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { replicaOf } from '../../volumes/records/volume.js';
 
 /** What it takes to measure the room of a pool. */
 export type RoomDeps = Pick<VolumeDeps, 'records' | 'pools' | 'trash'>;

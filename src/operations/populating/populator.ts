@@ -6,8 +6,8 @@
  * - From `create` or `reuse` until `complete`, no container can mount the volume, on any host, and whatever crashes.
  * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which must stay the same.
  */
-import type { Ctx } from '../../../context.js';
-import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { Ctx } from '../../context.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 
 /** Names the operation that populates a volume, and that volume. */
 export interface Population {

@@ -1,13 +1,13 @@
 /** The host with the data changes nothing unless shared state says now that the rollback has the volume for itself. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { OwnEvents } from '../../../../src/docker/own-events.js';
-import { RollbackReplicas } from '../../../../src/services/snapshots/rollback-replicas.js';
-import type { Reservation } from '../../../../src/cluster/state/records.js';
-import { replicaOf } from '../../../../src/volumes/records/volume.js';
-import { ignore, labelOf } from '../../../contract/snapshots-contract.js';
-import { BareHost, DB, ID, SHARED_POOL, volumeIs } from '../../../fakes/bare-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
-import { readyVolumeWith } from '../../../fakes/volume.js';
+import { OwnEvents } from '../../../src/docker/own-events.js';
+import { RollbackReplicas } from '../../../src/operations/rollback-replicas.js';
+import type { Reservation } from '../../../src/cluster/state/records.js';
+import { replicaOf } from '../../../src/volumes/records/volume.js';
+import { ignore, labelOf } from '../../contract/snapshots-contract.js';
+import { BareHost, DB, ID, SHARED_POOL, volumeIs } from '../../fakes/bare-host.js';
+import { ctx } from '../../fakes/volume-host.js';
+import { readyVolumeWith } from '../../fakes/volume.js';
 
 const rollback = { operation: 'back', volume: 'db', snapshot: 'good', keepAs: 'kept' };
 const reservation: Reservation = { operation: 'back', kind: 'rollback', node: 'one', hold: 'exclusive' };

@@ -1,12 +1,12 @@
 /** Keeps the URLs that the plugin calls after each backup and verification, and calls them. */
-import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
-import type { NotificationKind } from '../../../lib/notification-kinds.js';
-import { sleep } from '../../../lib/sleep.js';
-import { keys } from '../../../cluster/state/keys.js';
-import { type NotificationRecord, records } from '../../../cluster/state/records.js';
-import type { Entry, State } from '../../../cluster/state/state.js';
-import { unchanged } from '../../../cluster/state/transaction.js';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import type { NotificationKind } from '../../lib/notification-kinds.js';
+import { sleep } from '../../lib/sleep.js';
+import { keys } from '../state/keys.js';
+import { type NotificationRecord, records } from '../state/records.js';
+import type { Entry, State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
 import { callService, type Notice, parseNotificationUrl } from './notification-call.js';
 
 /** Asks the plugin to call a URL. */

@@ -1,28 +1,28 @@
 /** The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records that. */
 import { z } from 'zod';
-import { type Ctx, withDeadline } from '../../context.js';
-import type { ExchangedSnapshot, Progress, Snapshot } from '../../dataplane/pools/snapshots.js';
-import { LostDataError } from '../../dataplane/pools/pool.js';
-import type { OwnEvents } from '../../docker/own-events.js';
-import { AppError, hasCode } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
-import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
-import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
-import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeWork } from '../../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../../volumes/deps.js';
-import { fileSystemBytesOf, withReplacedData } from '../../volumes/records/growth.js';
+import { type Ctx, withDeadline } from '../context.js';
+import type { ExchangedSnapshot, Progress, Snapshot } from '../dataplane/pools/snapshots.js';
+import { LostDataError } from '../dataplane/pools/pool.js';
+import type { OwnEvents } from '../docker/own-events.js';
+import { AppError, hasCode } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
+import type { LinkRoutes, RequestRoute } from '../cluster/link/link.js';
+import type { VolumeRecord } from '../cluster/state/records.js';
+import type { VolumeWork } from '../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../volumes/deps.js';
+import { fileSystemBytesOf, withReplacedData } from '../volumes/records/growth.js';
 import {
   isHeldExclusively,
   isReachableFrom,
   poolOf,
   replicaOf,
   withActiveReplica,
-} from '../../volumes/records/volume.js';
-import type { Room } from '../../volumes/space/snapshot-space.js';
-import { rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
-import { missingSnapshotError } from './snapshot-service.js';
-import type { Summaries } from './summaries.js';
+} from '../volumes/records/volume.js';
+import type { Room } from '../volumes/space/snapshot-space.js';
+import { rejectIfDuplicateNode } from '../volumes/volume-errors.js';
+import { missingSnapshotError } from '../services/snapshots/snapshot-service.js';
+import type { Summaries } from '../services/snapshots/summaries.js';
 
 /** What the host with the data works with. */
 export interface RollbackReplicasDeps extends Pick<

@@ -1,15 +1,15 @@
 /** Makes a kind of operation that populates one volume, new or existing. It runs on the host that stores the volume. */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import type { Ctx } from '../../../context.js';
-import { AppError } from '../../../errors.js';
-import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import type { Operations } from '../../../operations/operations.js';
-import type { VolumeUsers } from '../../../operations/volume-users.js';
-import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
-import type { DockerClient } from '../../../docker/client.js';
-import type { VolumeDeps } from '../../../volumes/deps.js';
-import { storingNode } from '../../../volumes/records/volume.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import type { OperationKind, RunningOperation } from '../operation.js';
+import type { Operations } from '../operations.js';
+import type { VolumeUsers } from '../volume-users.js';
+import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
+import type { DockerClient } from '../../docker/client.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { storingNode } from '../../volumes/records/volume.js';
 import type { Population, Populator } from './populator.js';
 
 /** What such a kind works with. */

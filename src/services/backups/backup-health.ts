@@ -14,7 +14,7 @@ import type {
   VolumeRecord,
 } from '../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
-import type { KnownVolumes } from './known-volumes.js';
+import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
 
 /** Something that is wrong with the backups of a volume. */
 export interface BackupProblem {

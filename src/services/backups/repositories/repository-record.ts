@@ -1,6 +1,6 @@
 /** The format of the record of a backup repository. The names of its secret fields make `redact` hide them. */
 import { z } from 'zod';
-import { type Codec, codec } from './codec.js';
+import { type Codec, codec } from '../../../cluster/state/codec.js';
 
 /** Valid names of repositories. */
 export const repositoryNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
