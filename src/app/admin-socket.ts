@@ -30,7 +30,6 @@ import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { Services } from './services.js';
 import type { OwnEvents } from '../docker/own-events.js';
-import { plugin as snapshots } from '../services/snapshots/plugin.js';
 
 /** The parts that the routes of every plugin need, also of one that only lists its volumes. */
 export interface AdminParts {
@@ -104,8 +103,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
   return [
     ...volumeRoutes({
       forget: (volume) => forgetVolume(ctx, records, volume),
-      update: (volume, options) =>
-        updateVolume(ctx, records, volume, options, services.apiOf(snapshots).checkSchedule),
+      update: (volume, options) => updateVolume(ctx, volumes.deps, volume, options),
       resize: serving.resize,
     }),
     ...trashRoutes(serving.trashRequests),

@@ -21,12 +21,11 @@ import { createNodeRequests } from '../cluster/requests/nodes.js';
 import { applyRecovery } from '../cluster/transition.js';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import { createHostPaths, type HostPaths } from '../dataplane/host-paths.js';
+import { createHostPaths, type HostPaths, type AwaitMounts } from '../dataplane/host-paths.js';
 import { pruneMounts } from '../dataplane/mounts/foreign-mounts.js';
 import { HostView } from '../dataplane/mounts/host-view.js';
 import { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { AppError } from '../errors.js';
-import { rejectIfFailedOver } from '../services/failover/takeover/evictions.js';
 import { retryUntilDone } from '../lib/retry.js';
 import type { Log } from '../log.js';
 import { HostChecks } from './startup/host-checks.js';
@@ -35,6 +34,7 @@ import { withAdvertisedAddress } from './startup/shared-state.js';
 import { buildVolumes, type Volumes } from '../volumes/build.js';
 import type { StartingService } from '../volumes/requests/starting-service.js';
 import type { TrashService } from '../volumes/trash/trash-service.js';
+import { VolumeExtensions } from '../volumes/extensions.js';
 
 /** Where the plugin's process runs. */
 export interface AppEnvironment extends Pick<PluginProcess, 'appDirectory' | 'restart' | 'services'> {
@@ -73,10 +73,16 @@ export function startApp(config: Config, service: StartingService, environment: 
   const followed: HostPaths = createHostPaths(hostRoot, mountRoot, (directory) => hostView.update(directory));
   const hostView: HostView = new HostView(ctx, { paths: followed, restart });
   const poolMounts = new PoolMounts(ctx, { paths: followed, hostView });
-  const paths = createHostPaths(hostRoot, mountRoot, async (directory) => {
+  const awaitMounts: AwaitMounts = async (directory) => {
     await hostView.update(directory);
     await poolMounts.require(directory);
-  });
+  };
+  const paths = createHostPaths(
+    hostRoot,
+    mountRoot,
+    awaitMounts,
+    services.flatMap(({ files = [] }) => files),
+  );
   const hostChecks = new HostChecks(paths);
   service.checksHost((caller) => hostChecks.require(caller));
   const plugin = {
@@ -111,7 +117,11 @@ async function start(ctx: Ctx, plugin: PluginProcess): Promise<Running> {
       explain(plugin.service, 'the recovery of etcd'),
     );
     const host: Host = { ...configured, config: withAdvertisedAddress(config, shared.cluster) };
-    const cluster = await openClusterState(ctx, host);
+    const cluster = await openClusterState(
+      ctx,
+      host,
+      plugin.services.flatMap((service) => service.cluster ?? []),
+    );
     try {
       const refusal = await applyRename(paths, identity, cluster.records, roles);
       const opened: Opened = { plugin, host, cluster };
@@ -140,6 +150,11 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
   const parts = { host, cluster, volumes, trashRequests, driver: service };
   const core = buildCore(parts);
+  volumes.trash.earlyDeletions.start(ctx, {
+    events: core.events,
+    notify: (caller, text) =>
+      core.notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
+  });
   const services = startServices(ctx, core, plugin.services);
   const { relieveLostHosts, resize } = startOperations(ctx, parts, core, services.kinds);
   background = startBackground(ctx, { plugin, host, cluster, volumes, core, services, relieveLostHosts });
@@ -151,6 +166,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     node,
     state: cluster.state,
     operations: cluster.operations,
+    extensions: cluster.extensions,
   });
   const serving = { clustering, nodeRequests, trashRequests, resize, events: core.events, services };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
@@ -202,9 +218,7 @@ function buildHostVolumes(
     hostMounts: plugin.hostView,
     duplicate: cluster.duplicate,
     isBeingTakenDown: () => background()?.clustering.isBeingTakenDown() ?? false,
-    rejectIfFailedOver: (volume) => {
-      rejectIfFailedOver({ node: host.identity.node, cache: cluster.cache }, volume);
-    },
+    extensions: new VolumeExtensions(plugin.services.flatMap((service) => service.volumes ?? [])),
     isCutOff: () => background()?.maintenance.isCutOff() ?? false,
   });
 }

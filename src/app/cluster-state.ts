@@ -19,6 +19,7 @@ import type { State } from '../cluster/state/state.js';
 import { Liveness } from '../volumes/records/liveness.js';
 import { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { Host } from './host.js';
+import type { ClusterExtension } from '../cluster/extension.js';
 
 /** The records of the cluster, and the way to its other hosts. */
 export interface ClusterState {
@@ -39,13 +40,18 @@ export interface ClusterState {
   /** True if no other host can use shared state. */
   readonly isAlone: boolean;
   readonly duplicate: DuplicateNode;
+  readonly extensions: readonly ClusterExtension[];
 }
 
 /** Loads the cache of records, and starts to follow shared state. The caller closes `liveness` and `cache`. */
-export async function openClusterState(ctx: Ctx, host: Host): Promise<ClusterState> {
+export async function openClusterState(
+  ctx: Ctx,
+  host: Host,
+  extensions: readonly ClusterExtension[],
+): Promise<ClusterState> {
   const { config, identity, paths, shared } = host;
   const { node } = identity;
-  const { state, cache } = await openRecords(ctx, { paths, shared });
+  const { state, cache } = await openRecords(ctx, { paths, shared }, extensions);
   const boot = await readBoot(paths);
   const self = { id: node, boot, addresses: readAddresses() };
   // Without an advertised address, the plugin's etcd listens only on loopback. `cluster init` and `join` restart the plugin.
@@ -72,5 +78,6 @@ export async function openClusterState(ctx: Ctx, host: Host): Promise<ClusterSta
     boot,
     isAlone,
     duplicate,
+    extensions,
   };
 }

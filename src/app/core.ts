@@ -8,6 +8,10 @@ import type { Volumes } from '../volumes/build.js';
 import type { StartingService } from '../volumes/requests/starting-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
+import { Notifications } from '../cluster/notifications/notifications.js';
+import { SnapshotChanges } from '../volumes/snapshot-changes.js';
+import { RollbackReplicas } from '../operations/rollback-replicas.js';
+import { HostPopulator } from '../operations/populating/host-populator.js';
 
 export interface CoreParts {
   readonly host: Host;
@@ -20,6 +24,41 @@ export interface CoreParts {
 export function buildCore({ cluster, driver, host, trashRequests, volumes }: CoreParts): Core {
   const { config, paths } = host;
   const { deps } = volumes;
+  const events = new OwnEvents();
+  const snapshotChanges = new SnapshotChanges();
+  const rollbackReplicas = new RollbackReplicas({
+    node: deps.node,
+    duplicate: cluster.duplicate,
+    records: deps.records,
+    pools: deps.pools,
+    targets: deps.targets,
+    snapshotSpace: deps.snapshotSpace,
+    work: volumes.work,
+    snapshotChanges,
+    events,
+  });
+  const populator = new HostPopulator({
+    node: deps.node,
+    records: deps.records,
+    liveness: deps.liveness,
+    scheduler: deps.scheduler,
+    inventory: deps.inventory,
+    link: deps.link,
+    defaults: deps.defaults,
+    placementDefaults: deps.placementDefaults,
+    extensions: deps.extensions,
+    paths,
+    pools: deps.pools,
+    targets: deps.targets,
+    fileSystems: deps.fileSystems,
+    hostPathOf: deps.hostPathOf,
+    snapshotSpace: deps.snapshotSpace,
+    service: volumes.service,
+    work: volumes.work,
+    operations: cluster.operations,
+    replicas: rollbackReplicas,
+    snapshotChanges,
+  });
   return {
     node: host.identity.node,
     clusterId: host.identity.cluster,
@@ -28,7 +67,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     engine: host.engine,
     jobs: host.jobs,
     disks: createDiskWatch(host),
-    events: new OwnEvents(),
+    events,
 
     state: cluster.state,
     ownState: cluster.ownState,
@@ -38,6 +77,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     liveness: cluster.liveness,
     inventory: cluster.inventory,
     link: cluster.link,
+    notifications: new Notifications(cluster.state),
     scheduler: volumes.scheduler,
     scheduling: volumes.scheduling,
     duplicate: cluster.duplicate,
@@ -45,11 +85,15 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     isBeingTakenDown: () => deps.isBeingTakenDown?.() ?? false,
 
     volumes: volumes.service,
+    extensions: deps.extensions,
     work: volumes.work,
     trash: volumes.trash,
     use: volumes.use,
     spaces: volumes.spaces,
     snapshotSpace: volumes.snapshotSpace,
+    snapshotChanges,
+    rollbackReplicas,
+    populator,
     pauses: deps.pauses,
     stopping: deps.stopping,
     releaseFromUnavailableHost: volumes.releaseFromUnavailableHost,

@@ -7,11 +7,10 @@ import type { OperationKind } from '../operations/operation.js';
 import { startSchedules } from '../operations/schedules.js';
 import { type MetricGroup, readingFrom } from '../registrator/metric-group.js';
 import type { Core } from '../services/core.js';
-import type { ApiOf, RunningService, ServicePlugin, ServiceTask } from '../services/service.js';
+import type { RunningService, ServicePlugin, ServiceTask } from '../services/service.js';
 
 /** All running services as one. `RunningService` describes the members. */
 export interface Services {
-  readonly apiOf: ApiOf;
   readonly kinds: readonly OperationKind[];
   readonly tasks: readonly ServiceTask[];
   readonly metrics: readonly MetricGroup<unknown>[];
@@ -36,7 +35,6 @@ export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlu
   const schedules = all.flatMap((service) => service.schedules ?? []);
   startSchedules(ctx, core, schedules);
   return {
-    apiOf,
     kinds: all.flatMap((service) => service.kinds ?? []),
     tasks: all.flatMap((service) => service.tasks ?? []),
     metrics: plugins.flatMap((plugin) =>

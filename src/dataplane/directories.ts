@@ -38,7 +38,11 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
  * only use files of root. Keeps the owners of other files, for example of those that somebody has copied out of a volume.
  */
 export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void> {
-  const own = new Set<unknown>(Object.values(paths).filter((one) => one !== paths.pools));
+  const own = new Set<unknown>(
+    Object.values(paths)
+      .flat()
+      .filter((one) => one !== paths.pools),
+  );
   const giveBack = async (directory: string, isOurs: (name: string) => boolean) => {
     const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
     const files = names.filter(isOurs).map((name) => paths.view(path.join(directory, name)));

@@ -47,18 +47,12 @@ export interface HostPaths {
   readonly finishedTeardown: string;
   readonly identity: string;
   readonly stateBackups: string;
-  /** Has a directory for each Compose project, with the manifests of its snapshots. */
-  readonly projects: string;
-  /** Has a file for each project of which this host is the standby, with its configuration. */
-  readonly standby: string;
   /** Has a file for each volume that an operation of this host is populating. */
   readonly populating: string;
-  /** Has a file for each import that has stopped containers, with their configuration. */
-  readonly imports: string;
   /** Has a file for each unfinished operation that only this host may ask for, with its parameters. */
   readonly operations: string;
-  /** Lists the URLs of the repositories that root on this host has named. */
-  readonly allowedRepositories: string;
+  /** The files and directories of services. */
+  readonly ofServices: readonly string[];
   /** The records, if this host runs without etcd. */
   readonly localState: string;
   /** Says whether the records are kept in etcd or in a file. */
@@ -87,11 +81,13 @@ export type AwaitMounts = (directory: string) => Promise<void>;
  * Creates the paths.
  * @param hostRoot where the plugin sees the host's files: `/host` in the managed plugin, where config.json mounts them
  * @param mountRoot where the plugin mounts volumes
+ * @param filesOfServices their names in the state directory
  */
 export function createHostPaths(
   hostRoot: string,
   mountRoot: string,
   awaitMounts: AwaitMounts = () => Promise.resolve(),
+  filesOfServices: readonly string[] = [],
 ): HostPaths {
   const state = '/var/lib/openebs';
   const pool = (name: string) => childOf(path.join(state, 'pools'), name);
@@ -120,12 +116,9 @@ export function createHostPaths(
     finishedTeardown: path.join(state, 'finished-teardown.json'),
     identity: path.join(state, 'node.json'),
     stateBackups: path.join(state, 'state-backups'),
-    projects: path.join(state, 'projects'),
-    standby: path.join(state, 'standby'),
     populating: path.join(state, 'populating'),
-    imports: path.join(state, 'imports'),
     operations: path.join(state, 'operations'),
-    allowedRepositories: path.join(state, 'allowed-repositories'),
+    ofServices: filesOfServices.map((name) => childOf(state, name)),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),

@@ -51,6 +51,12 @@ export function formatSchedule(schedule: Schedule): string {
   return given.map((period) => `${period}:${String(schedule.get(period))}`).join(',');
 }
 
+/** Returns the text of a schedule as `formatSchedule` writes it; null if it is invalid. */
+export function normalizeSchedule(text: string): string | null {
+  const schedule = parseSchedule(text);
+  return schedule && formatSchedule(schedule);
+}
+
 /** Returns the number of the hour, day, week or month that contains this time. */
 export function periodNumber(period: Period, time: Date): number {
   switch (period) {

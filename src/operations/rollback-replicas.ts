@@ -20,9 +20,8 @@ import {
   withActiveReplica,
 } from '../volumes/records/volume.js';
 import type { Room } from '../volumes/space/snapshot-space.js';
-import { rejectIfDuplicateNode } from '../volumes/volume-errors.js';
-import { missingSnapshotError } from '../services/snapshots/snapshot-service.js';
-import type { Summaries } from '../services/snapshots/summaries.js';
+import { rejectIfDuplicateNode, missingSnapshotError } from '../volumes/volume-errors.js';
+import type { SnapshotChanges } from '../volumes/snapshot-changes.js';
 
 /** What the host with the data works with. */
 export interface RollbackReplicasDeps extends Pick<
@@ -30,7 +29,7 @@ export interface RollbackReplicasDeps extends Pick<
   'node' | 'duplicate' | 'records' | 'pools' | 'targets' | 'snapshotSpace'
 > {
   readonly work: Pick<VolumeWork, 'locks' | 'converge'>;
-  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
@@ -83,7 +82,7 @@ export function chooseSnapshot(snapshots: readonly Snapshot[], rollback: Replica
 
 function explainMissing(snapshots: readonly Snapshot[], { volume, snapshot }: ReplicaRollback): AppError {
   const kept = snapshots.findLast(({ exchangedWith }) => exchangedWith?.name === snapshot);
-  if (kept === undefined) return missingSnapshotError({ volume, name: snapshot });
+  if (kept === undefined) return missingSnapshotError(volume, snapshot);
   const text =
     `snapshot ${volume}@${snapshot} no longer exists: the rollback of ${kept.createdAt} had no room for a copy, and made it the data of ` +
     `the volume. "docker openebs snapshot ls ${volume}" lists the other snapshots`;
@@ -176,7 +175,7 @@ export class RollbackReplicas {
    * it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
-    const { events, pools, summaries, work } = this.#deps;
+    const { events, pools, snapshotChanges, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
     const { rollsBackInPlace } = poolOf(pools, volume).snapshots;
@@ -201,7 +200,7 @@ export class RollbackReplicas {
       actorId: `${volume.name}@${snapshot}`,
       attributes: { keptAs: keepAs, ...(result === 'exchanged' && { exchanged: 'true' }) },
     });
-    await summaries.refresh(ctx, volume);
+    await snapshotChanges.note(ctx, volume);
     return result;
   }
 

@@ -29,6 +29,11 @@ import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { Trash } from '../volumes/trash/trash.js';
 import type { StoppingContainers } from '../volumes/using/stopping-containers.js';
 import type { WritePauses } from '../volumes/using/write-pauses.js';
+import type { Notifications } from '../cluster/notifications/notifications.js';
+import type { VolumeExtensions } from '../volumes/extensions.js';
+import type { SnapshotChanges } from '../volumes/snapshot-changes.js';
+import type { RollbackReplicas } from '../operations/rollback-replicas.js';
+import type { Populator } from '../operations/populating/populator.js';
 
 /**
  * What the plugin offers to its services. app/core.ts fills in each field. The names are those of `VolumeDeps`,
@@ -55,6 +60,7 @@ export interface Core {
   readonly liveness: Liveness;
   readonly inventory: Inventory;
   readonly link: Link;
+  readonly notifications: Notifications;
   readonly scheduler: Scheduler;
   readonly scheduling: Scheduling;
   /** Another host that has the same node ID: records of this node may belong to that host. */
@@ -66,11 +72,15 @@ export interface Core {
 
   // The volumes.
   readonly volumes: LocalVolumeService;
+  readonly extensions: VolumeExtensions;
   readonly work: VolumeWork;
   readonly trash: Trash;
   readonly use: VolumeUse;
   readonly spaces: SpaceReports;
   readonly snapshotSpace: SnapshotSpace;
+  readonly snapshotChanges: SnapshotChanges;
+  readonly rollbackReplicas: RollbackReplicas;
+  readonly populator: Populator;
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
   /** Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume. */

@@ -7,6 +7,8 @@ import type { OperationKind } from '../operations/operation.js';
 import type { Schedule } from '../operations/schedules.js';
 import type { MetricGroup } from '../registrator/metric-group.js';
 import type { Core } from './core.js';
+import type { VolumeExtension } from '../volumes/extensions.js';
+import type { ClusterExtension } from '../cluster/extension.js';
 
 /**
  * What the index.ts of a service exports. That file imports only types, and each part is loaded when it is
@@ -33,6 +35,12 @@ export interface BootTask {
 
 /** The part of a service that runs in the plugin. `Api` is what it offers to the services after it. */
 export interface ServicePlugin<Api = unknown> {
+  /** Its options and fields of volumes, and its rules for requests about them. */
+  readonly volumes?: VolumeExtension;
+  /** What the cluster does with its keys in shared state. */
+  readonly cluster?: ClusterExtension;
+  /** The names of its files and directories in `paths.state`. The plugin keeps them owned by root. */
+  readonly files?: readonly string[];
   /** Each scrape reads them from the running service. */
   readonly metrics?: readonly MetricGroup<Api>[];
   /** Builds the service. Its background work ends when `ctx.signal` aborts. */

@@ -72,14 +72,7 @@ import { WritePauses } from './using/write-pauses.js';
 import { releaseFromUnavailableNode } from './requests/removal.js';
 
 type Given =
-  | 'node'
-  | 'paths'
-  | 'records'
-  | 'inventory'
-  | 'isBeingTakenDown'
-  | 'isCutOff'
-  | 'rejectIfFailedOver'
-  | 'duplicate';
+  'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'extensions' | 'duplicate';
 
 /** What the volumes get from the rest of the plugin. */
 export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
@@ -372,7 +365,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     duplicate: parts.duplicate,
     isBeingTakenDown: parts.isBeingTakenDown,
     isCutOff: parts.isCutOff,
-    rejectIfFailedOver: parts.rejectIfFailedOver,
+    extensions: parts.extensions,
     engine,
     isImportingImage: () => engine.imageState() === 'importing',
     pools: plane.pools,

@@ -26,6 +26,7 @@ import type { VolumeUse } from './space/volume-use.js';
 import type { Trash } from './trash/trash.js';
 import type { StoppingContainers } from './using/stopping-containers.js';
 import type { WritePauses } from './using/write-pauses.js';
+import type { VolumeExtensions } from './extensions.js';
 
 type Settings =
   | 'defaults'
@@ -75,6 +76,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'reserveForMove' | 'released'>;
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
+  readonly extensions: VolumeExtensions;
   readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
   readonly hidden: Pick<HiddenVolumes, 'of'>;
   readonly repairs: Pick<RepairLog, 'of'>;
@@ -88,8 +90,6 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isBeingTakenDown?: () => boolean;
   /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
   readonly isCutOff?: () => boolean;
-  /** Throws for a volume of a project that has failed over from this host. */
-  readonly rejectIfFailedOver?: (volume: string) => void;
   /** True while Docker imports the image of the plugin's containers. */
   readonly isImportingImage?: () => boolean;
   /** For work that continues after its call was answered. */

@@ -17,11 +17,11 @@ import type { CandidateHost, RankedHost, HostVerdict, Workload } from '../cluste
 import type { PopulatingMark, NodeRecord, VolumeRecord } from '../cluster/state/records.js';
 import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
-import { checkRepositoryOption } from '../services/backups/backup-plan.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
 import { queryHostPools } from './space/pool-query.js';
 import { trashHint } from './trash/deleted-volumes.js';
 import { drainedNodeError } from './volume-errors.js';
+import type { ExtensionHost } from './extensions.js';
 
 /** What it takes to choose a host. */
 export type PlaceDeps = Pick<
@@ -30,7 +30,8 @@ export type PlaceDeps = Pick<
 >;
 
 /** What it takes to read the options of a new volume. */
-export type OptionDeps = Pick<VolumeDeps, 'defaults' | 'pools' | 'placementDefaults' | 'records'>;
+export type OptionDeps = ExtensionHost &
+  Pick<VolumeDeps, 'defaults' | 'pools' | 'placementDefaults' | 'records' | 'extensions'>;
 
 /** What a create asks for. */
 export interface NewVolume {
@@ -70,15 +71,19 @@ export interface RankOptions {
  */
 export function readNewVolume(
   ctx: Ctx,
-  { defaults, placementDefaults, pools, records }: OptionDeps,
+  deps: OptionDeps,
   name: string,
   options: Readonly<Record<string, string>>,
 ): NewVolume {
+  const { extensions, defaults, pools, placementDefaults, records } = deps;
   const joined = joinConditions(options);
-  const spec = parseOptions(joined, { ...defaults, pool: defaultPoolFor(name, defaults.pool, records) });
-  // Compose repeats the create of a volume that exists, also after its repository was removed.
-  if (spec.backupRepository !== '' && records.volume(name) === null)
-    checkRepositoryOption(records, spec.backupRepository);
+  const spec = parseOptions(
+    joined,
+    { ...defaults, pool: defaultPoolFor(name, defaults.pool, records) },
+    extensions.options,
+  );
+  // Compose repeats the create of a volume that exists, also after something that its options name was removed.
+  if (records.readableVolume(name) === null) extensions.checkOptions(deps, spec);
   let ofCluster: Readonly<Record<string, string>> = {};
   try {
     ofCluster = parsePlacementDefaults(records.defaultPlacement());

@@ -160,3 +160,8 @@ export function unfinishedMoveError(name: string): AppError {
   const text = `volume ${name} is between two places, because its move has failed: try again when its old host is available and has taken it back`;
   return new AppError('in_use', text);
 }
+
+export function missingSnapshotError(volume: string, name: string): AppError {
+  const text = `volume ${volume} has no snapshot ${name}: "docker openebs snapshot ls ${volume}" lists its snapshots`;
+  return new AppError('not_found', text);
+}

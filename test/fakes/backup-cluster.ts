@@ -24,7 +24,9 @@ import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
-import { ctx } from './volume-host.js';
+import { ctx, type Extensions } from './volume-host.js';
+import { volumeExtension } from '../../src/services/backups/volume-extension.js';
+import { clusterExtension } from '../../src/services/backups/records.js';
 
 type Labels = Record<string, string>;
 
@@ -82,6 +84,10 @@ export class BackupCluster extends UndoCluster {
   /** Returns `NAME: CONTENT` for each backup in the repository. */
   contents(): string[] {
     return this.restic.stored.map(({ backup, data }) => `${backup.name}: ${data['/content'] ?? backup.type}`);
+  }
+
+  protected override extensions(): Extensions[] {
+    return [...super.extensions(), { volumes: volumeExtension, cluster: clusterExtension }];
   }
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {

@@ -68,7 +68,7 @@ export class MoveCluster extends UndoCluster {
         this.#tunnels.get(to)!.runTunnel({ name, from: parts.node, input, signal }),
     };
     serveReplicas(life, link, parts.pools);
-    const moves = startMoves(life, { ...parts, link, summaries: built.summaries });
+    const moves = startMoves(life, { ...parts, link });
     this.#moves.set(parts.node, moves);
     return [...super.kindsOf(life, parts, built), moves.kind];
   }

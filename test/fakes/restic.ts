@@ -16,11 +16,11 @@ import {
 } from '../../src/services/backups/restic/restic.js';
 import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
-import { keys } from '../../src/cluster/state/keys.js';
 import { repositoryRecord } from '../../src/services/backups/repositories/repository-record.js';
 import type { State } from '../../src/cluster/state/state.js';
 import type { KnownVolumes } from '../../src/volumes/records/known-volumes.js';
 import { eventually } from '../support/eventually.js';
+import { backupKeys, knownRepositoryNames } from '../../src/services/backups/records.js';
 
 /** The files of a volume: contents by paths that begin with `/`. */
 export type FakeFiles = Readonly<Record<string, string>>;
@@ -71,9 +71,9 @@ export async function recordRepository(
   name: string,
 ): Promise<void> {
   const value = repositoryRecord.encode(fakeRepository(name));
-  await state.transact(ctx, { if: [], then: [{ put: keys.repository(name), value }] });
+  await state.transact(ctx, { if: [], then: [{ put: backupKeys.repository(name), value }] });
   await eventually(() => {
-    expect(records.repositoryNames()).toContain(name);
+    expect(knownRepositoryNames(records)).toContain(name);
   });
 }
 

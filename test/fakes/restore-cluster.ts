@@ -20,7 +20,9 @@ import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
-import { ctx } from './volume-host.js';
+import { ctx, type Extensions } from './volume-host.js';
+import { volumeExtension } from '../../src/services/backups/volume-extension.js';
+import { clusterExtension } from '../../src/services/backups/records.js';
 
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';
@@ -102,6 +104,10 @@ export class RestoreCluster extends UndoCluster {
       parsed.call,
       stub<CommandContext>({ admin, engine, input, printError: (text) => this.printed.push(text) }),
     );
+  }
+
+  protected override extensions(): Extensions[] {
+    return [...super.extensions(), { volumes: volumeExtension, cluster: clusterExtension }];
   }
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {

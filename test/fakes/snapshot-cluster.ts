@@ -26,7 +26,10 @@ import {
   type ProcessParts,
   type VolumeHost,
   type VolumeProcess,
+  type Extensions,
 } from './volume-host.js';
+import { SnapshotChanges } from '../../src/volumes/snapshot-changes.js';
+import { volumeExtension } from '../../src/services/snapshots/volume-extension.js';
 
 export const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];
@@ -38,7 +41,8 @@ export interface SnapshotPlugin extends VolumeProcess {
 }
 
 /** What a process has for its operations. */
-export interface PluginParts extends VolumeDeps, ProcessParts, Pick<SnapshotParts, 'events'> {
+export interface PluginParts
+  extends VolumeDeps, ProcessParts, Pick<SnapshotParts, 'events' | 'snapshotChanges'> {
   readonly link: Link;
 }
 
@@ -81,6 +85,10 @@ export class SnapshotCluster {
     return this;
   }
 
+  protected extensions(): Extensions[] {
+    return [{ volumes: volumeExtension }];
+  }
+
   /** Returns the kinds of operations that a new process runs. The signal of `life` aborts when it dies. */
   protected kindsOf(_life: Ctx, _parts: PluginParts, snapshots: BuiltSnapshots): OperationKind[] {
     return [snapshots.kind];
@@ -109,6 +117,7 @@ export class SnapshotCluster {
     const host = this.hosts[node];
     const life = new AbortController();
     const built = Promise.withResolvers<Pick<SnapshotPlugin, 'deps' | 'snapshots'>>();
+    host.extensions = this.extensions();
     host.kinds = (deps, process) => {
       const routes = new Routes();
       this.#listeners.set(node, { routes, life, asThatProcess: AsyncLocalStorage.snapshot() });
@@ -118,7 +127,14 @@ export class SnapshotCluster {
           this.#request({ caller, from: node, life }, to, route, input, onProgress),
       });
       const events = { note: (event: OwnEvent) => this.events.push(event) };
-      const parts = { ...deps, ...process, events, link, retryPausesMs: [1, 10, 100] };
+      const parts = {
+        ...deps,
+        ...process,
+        events,
+        link,
+        snapshotChanges: new SnapshotChanges(),
+        retryPausesMs: [1, 10, 100],
+      };
       const snapshots = buildSnapshots(ctx, parts);
       built.resolve({ deps, snapshots });
       return this.kindsOf({ ...ctx, signal: life.signal }, parts, snapshots);

@@ -15,9 +15,14 @@ import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { stub } from '../support/stub.js';
 import { type Node, NODES, type PluginParts, SnapshotCluster } from './snapshot-cluster.js';
 import { ctx } from './volume-host.js';
+import { RollbackReplicas } from '../../src/operations/rollback-replicas.js';
+import { HostPopulator } from '../../src/operations/populating/host-populator.js';
+import type { Populator } from '../../src/operations/populating/populator.js';
 
 /** What the plugin of a host has beyond a `SnapshotPlugin`. */
-export interface UndoPlugin extends Undo, Pick<PluginParts, 'link'> {}
+export interface UndoPlugin extends Undo, Pick<PluginParts, 'link'> {
+  readonly populator: Populator;
+}
 
 /** A container. Its name is also its ID. */
 export interface FakeContainer {
@@ -66,16 +71,17 @@ export class UndoCluster extends SnapshotCluster {
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const { link, node, paths } = parts;
-    const { kind, service: snapshots, summaries } = built;
+    const { kind, service: snapshots } = built;
+    const replicas = new RollbackReplicas(parts);
     mkdirSync(paths.view(paths.cache), { recursive: true });
     const undo = startUndo(life, {
       ...parts,
       engine: this.engineOf(node),
       retryMs: 10,
       snapshots,
-      summaries,
+      replicas,
     });
-    this.#undos.set(node, { ...undo, link });
+    this.#undos.set(node, { ...undo, link, populator: new HostPopulator({ ...parts, replicas }) });
     return [resizeKind(parts), kind, ...undo.kinds];
   }
 

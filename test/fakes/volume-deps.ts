@@ -12,6 +12,7 @@ import { Trash } from '../../src/volumes/trash/trash.js';
 import { StoppingContainers } from '../../src/volumes/using/stopping-containers.js';
 import { WritePauses } from '../../src/volumes/using/write-pauses.js';
 import type { FakeDataPlane } from './data-plane.js';
+import { VolumeExtensions } from '../../src/volumes/extensions.js';
 
 /** An engine that answers. `users`: names of the containers that use a volume. */
 export function engineWith(users: (volume: string) => string[]): VolumeDeps['engine'] {
@@ -81,6 +82,7 @@ export function volumeDeps(
     repairs: { of: () => '' },
     hidden: { of: () => null },
     use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(null) },
+    extensions: new VolumeExtensions([]),
     hostPathOf: (mountpoint) => mountpoint,
     ...given,
   };

@@ -41,6 +41,8 @@ import type { WaitingContainers } from '../../src/volumes/waiting/waiting-contai
 import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plane.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
+import { VolumeExtensions } from '../../src/volumes/extensions.js';
+import type { ServicePlugin } from '../../src/services/service.js';
 
 const log = createLog('silent');
 export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -65,6 +67,8 @@ export interface ProcessParts extends ConnectedVolumes {
   readonly operations: Operations;
 }
 
+export type Extensions = Pick<ServicePlugin, 'volumes' | 'cluster'>;
+
 export interface VolumeHost {
   readonly plane: FakeDataPlane;
   readonly directory: string;
@@ -82,6 +86,8 @@ export interface VolumeHost {
   pause: (() => Promise<void>) | null;
   /** What the next process gets instead of the defaults, for example settings. */
   changed?: Partial<VolumeDeps>;
+  /** What the services of the next process add to volumes and to the cluster. */
+  extensions?: readonly Extensions[];
   /** The kinds of operations that the next process can run. Without any, it has no runner. */
   kinds?: (deps: VolumeDeps, parts: ProcessParts) => readonly OperationKind[];
   start(): Promise<VolumeProcess>;
@@ -267,17 +273,9 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const cache = await openRecordCache({
         state,
         prefixes: [
-          ...[
-            keys.volumes,
-            keys.targets,
-            keys.attachments,
-            keys.trash,
-            keys.earlyDeletions,
-            keys.backupDefault,
-            keys.repositories,
-            keys.cephPools,
-          ],
+          ...[keys.volumes, keys.targets, keys.attachments, keys.trash, keys.earlyDeletions, keys.cephPools],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
+          ...(host.extensions ?? []).flatMap((one) => one.cluster?.cachedPrefixes ?? []),
         ],
         file: join(directory, 'cache/records.json'),
         log,
@@ -306,6 +304,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           isGoneSince: () => false,
           isStopped: () => false,
         },
+        extensions: new VolumeExtensions((host.extensions ?? []).flatMap((one) => one.volumes ?? [])),
         background: ctx,
         ...host.changed,
       });

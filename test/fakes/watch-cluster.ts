@@ -16,7 +16,9 @@ import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
 import { DISK_BYTES } from './pool.js';
 import { UndoCluster } from './undo-cluster.js';
-import { ctx } from './volume-host.js';
+import { ctx, type Extensions } from './volume-host.js';
+import { volumeExtension } from '../../src/services/backups/volume-extension.js';
+import { clusterExtension } from '../../src/services/backups/records.js';
 
 export class WatchCluster extends UndoCluster {
   readonly restic = new FakeRestic();
@@ -68,7 +70,7 @@ export class WatchCluster extends UndoCluster {
   }
 
   async update(options: Record<string, string>): Promise<void> {
-    await this.on('one', ({ deps }) => updateVolume(ctx, deps.records, 'db', options));
+    await this.on('one', ({ deps }) => updateVolume(ctx, deps, 'db', options));
   }
 
   /** Returns what `status` says about backups on the host that does not store `db`. */
@@ -86,12 +88,16 @@ export class WatchCluster extends UndoCluster {
     return records.volume.decodeAll(entries).map(({ name }) => name);
   }
 
+  protected override extensions(): Extensions[] {
+    return [...super.extensions(), { volumes: volumeExtension, cluster: clusterExtension }];
+  }
+
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     const { populator } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const repositories = fakeRepositories(this.repositories);
-    const { memory: state, restic } = this;
-    const watch = buildBackupWatch({ ...parts, populator, repositories, restic, state });
+    const { notifications, restic } = this;
+    const watch = buildBackupWatch({ ...parts, populator, repositories, restic, notifications });
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind];
   }

@@ -97,7 +97,7 @@ export class FailoverLab {
       'no host has old containers or a pause',
       async () => {
         const keys = (await recordsOf(first, '/openebs/')).map(({ key }) => key);
-        return !keys.some((key) => /^\/openebs\/(project-evictions|failover-pauses)\//.test(key));
+        return !keys.some((key) => /^\/openebs\/(transient\/project-evictions|failover-pauses)\//.test(key));
       },
       { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );

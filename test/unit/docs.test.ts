@@ -24,6 +24,7 @@ import { settings as registratorSettings } from '../../src/registrator/standalon
 import { optionTable } from '../../src/config/volume-options/options.js';
 import { stub } from '../support/stub.js';
 import { loadPlugins } from '../support/services.js';
+import { VolumeExtensions } from '../../src/volumes/extensions.js';
 
 const plugins = await loadPlugins();
 
@@ -105,7 +106,10 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
   return {
     'volume-options': table(
       ['Option', 'Default', 'Meaning', 'Allowed'],
-      optionTable(parseConfig({}).defaults).map(([name, fallback, meaning, allowed]) => [
+      optionTable(
+        parseConfig({}).defaults,
+        new VolumeExtensions(plugins.flatMap((one) => one.volumes ?? [])).options,
+      ).map(([name, fallback, meaning, allowed]) => [
         code(name),
         fallback,
         meaning,
@@ -192,8 +196,13 @@ describe('the documentation', () => {
   });
 
   it('lists each kind of key and each path of a host among the stored formats', () => {
-    const keys = textOf('src/cluster/state/keys.ts').match(/(?<=\{root\}\/)[\w-]+/g) ?? [];
-    const paths = JSON.stringify(createHostPaths('/', '/')).match(/(?<=\/var\/lib\/openebs\/)[\w.-]+/g) ?? [];
+    const sources = globSync('src/{cluster/state/keys.ts,services/**/*.ts}').map(textOf).join();
+    const keys = sources.match(/(?<=\{root\}\/|\{keys\.(?:root|transient)\})[\w-]+/g) ?? [];
+    const files = plugins.flatMap((one) => one.files ?? []);
+    const paths =
+      JSON.stringify(createHostPaths('/', '/', undefined, files)).match(
+        /(?<=\/var\/lib\/openebs\/)[\w.-]+/g,
+      ) ?? [];
     expect(Math.min(keys.length, paths.length)).toBeGreaterThan(20);
     const page = textOf('docs/formats.md');
     expect([...keys, ...paths].filter((name) => !page.includes(code(name)))).toEqual([]);

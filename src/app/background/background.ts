@@ -43,6 +43,7 @@ export function startBackground(ctx: Ctx, parts: BackgroundParts): Background {
     roles: host.roles,
     shared: host.shared,
     state: cluster.state,
+    extensions: cluster.extensions,
     cache: cluster.cache,
     records: cluster.records,
     inventory: cluster.inventory,

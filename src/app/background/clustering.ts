@@ -32,6 +32,7 @@ import type { State } from '../../cluster/state/state.js';
 import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
 import type { StartingService } from '../../volumes/requests/starting-service.js';
 import { type SharedEngines, shareEngines } from './shared-engines.js';
+import type { ClusterExtension } from '../../cluster/extension.js';
 
 /** What this host's part of the cluster needs. */
 export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'records' | 'scheduling'> {
@@ -42,6 +43,7 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   readonly shared: SharedState;
   /** Shared state. Calls fail if it belongs to another cluster than the volumes that this host knows. */
   readonly state: State;
+  readonly extensions: readonly ClusterExtension[];
   readonly cache: RecordCache;
   readonly link: HostLink;
   readonly liveness: Liveness;
@@ -180,6 +182,7 @@ function requestsOf(
     paths,
     hostname,
     state,
+    extensions: parts.extensions,
     node: identity.node,
     clusterId() {
       const entry = cache.get(keys.cluster);

@@ -15,6 +15,7 @@ import { openRecordCache, type RecordCache } from '../../cluster/state/record-ca
 import { SameClusterState } from '../../cluster/state/same-cluster.js';
 import type { State } from '../../cluster/state/state.js';
 import { recordStateLocation } from './state-location.js';
+import type { ClusterExtension } from '../../cluster/extension.js';
 
 /** The connection to shared state, wherever that is. */
 export interface SharedState {
@@ -151,6 +152,7 @@ export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null
 export async function openRecords(
   ctx: Ctx,
   { paths, shared }: { readonly paths: HostPaths; readonly shared: SharedState },
+  extensions: readonly ClusterExtension[],
 ): Promise<{ state: State; cache: RecordCache }> {
   let cache: RecordCache | null = null;
   const state = new SameClusterState(shared.state, {
@@ -172,12 +174,8 @@ export async function openRecords(
       keys.peers,
       keys.allNodeSettings,
       keys.placement,
-      keys.backupDefault,
-      keys.failovers,
-      keys.failoverPauses,
-      keys.projectEvictions,
-      keys.repositories,
       keys.cephPools,
+      ...extensions.flatMap(({ cachedPrefixes = [] }) => cachedPrefixes),
     ],
     file: paths.view(paths.recordCache),
     log: ctx.log,

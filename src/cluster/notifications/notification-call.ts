@@ -10,10 +10,10 @@ import type { NotificationKind } from '../../lib/notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {
-  /** `test` must not look like a backup to a service that waits for one. */
+  /** `test` must not look like a success to a service that waits for one. */
   readonly outcome: 'success' | 'failure' | 'test';
   readonly text: string;
-  /** What is wrong with the backups of other volumes, one sentence for each. */
+  /** What else is wrong, one sentence for each. */
   readonly otherProblems: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-/** Keeps the URLs that the plugin calls after each backup and verification, and calls them. */
+/** Keeps the URLs that the plugin calls to report to its users, and calls them. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { NotificationKind } from '../../lib/notification-kinds.js';

@@ -6,6 +6,7 @@ import type { Address } from '../link/link.js';
 import type { JoinToken } from '../join/token-text.js';
 import type { Formation } from '../members/formation.js';
 import type { OwnCluster } from '../own-cluster.js';
+import type { ClusterExtension } from '../extension.js';
 
 /** What the requests about the cluster need. */
 export interface RequestDeps {
@@ -16,6 +17,7 @@ export interface RequestDeps {
   readonly node: string;
   readonly hostname: (ctx: Ctx) => Promise<string>;
   readonly state: State;
+  readonly extensions: readonly ClusterExtension[];
   /** ID of the cluster that this host belongs to; null if this host has never read the cluster's record. */
   readonly clusterId: () => string | null;
   readonly volumes: () => readonly string[];

@@ -3,10 +3,8 @@ import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import { failoverRecord } from '../../services/failover/failover-record.js';
 import { keys } from '../state/keys.js';
 import { type PeerRecord, records } from '../state/records.js';
-import { unchanged } from '../state/transaction.js';
 import { fingerprintOf } from '../certificates/authority.js';
 import { askToJoin } from '../join/client.js';
 import { parseToken } from '../join/token-text.js';
@@ -109,13 +107,6 @@ export async function leave(
   return whilePaused(tolerated, () => leaveNow(ctx, deps, options));
 }
 
-/** The containers of this host keep running, so their standbys must not take it for lost. */
-async function endFailovers(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
-  for (const entry of (await state.range(ctx, keys.failovers)).entries)
-    if (failoverRecord.decodeOrNull(entry)?.node === node)
-      await state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ delete: entry.key }] });
-}
-
 /** A host that neither stores nor uses a volume of a shared pool can still be in the middle of changing it. */
 async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.operations);
@@ -131,7 +122,8 @@ async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): P
 }
 
 async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
-  const { formation, node, own, paths, restart, state } = deps;
+  const { extensions, formation, node, own, paths, restart, state } = deps;
+  const tasks = extensions.flatMap(({ beforeLeave }) => beforeLeave ?? []);
   let hasLeftEtcd = false;
   try {
     if (!force) {
@@ -141,8 +133,8 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
     await removeMember(ctx, deps);
     hasLeftEtcd = true;
     await formation?.stop();
-    await endFailovers(ctx, deps);
-    await forgetNode(ctx, state, node);
+    for (const task of tasks) await task.run(ctx, state, node);
+    await forgetNode(ctx, state, node, extensions);
   } catch (reason) {
     own.isLeaving = false;
     if (!force) {
@@ -151,12 +143,10 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
       throw reason;
     }
     ctx.log.warn({ err: reason }, 'leaving although the cluster could not be informed');
-    await endFailovers(withDeadline(ctx, ETCD_MS), deps).catch((err: unknown) => {
-      ctx.log.warn(
-        { err },
-        'containers with the label openebs.failover will also start on their standbys: remove them here',
-      );
-    });
+    for (const task of tasks)
+      await task.run(withDeadline(ctx, ETCD_MS), state, node).catch((err: unknown) => {
+        ctx.log.warn({ err }, task.ifFailed);
+      });
   }
   await decideTransition(paths, { kind: 'leave', cluster: randomUUID() });
   restart('this host leaves its cluster');

@@ -6,6 +6,7 @@ import { readNames } from '../state/node-names.js';
 import { type NodeSettingsRecord, records, type VolumeRecord } from '../state/records.js';
 import type { Operation, State } from '../state/state.js';
 import { maxOperations, unchanged } from '../state/transaction.js';
+import type { ClusterExtension } from '../extension.js';
 
 const JOURNAL_MS = 20_000;
 
@@ -27,6 +28,7 @@ export interface NodeRequestsDeps {
   /** This host. */
   readonly node: string;
   readonly state: State;
+  readonly extensions: readonly ClusterExtension[];
   readonly operations: { endAllOf(ctx: Ctx, node: string): Promise<void> };
 }
 
@@ -36,7 +38,7 @@ export interface NodeRequestsDeps {
  */
 export function createNodeRequests(
   ctx: Ctx,
-  { node: self, state, operations }: NodeRequestsDeps,
+  { node: self, state, extensions, operations }: NodeRequestsDeps,
 ): NodeRequests {
   return {
     async removeNode(node: string, { force }: { force: boolean }): Promise<void> {
@@ -55,7 +57,7 @@ export function createNodeRequests(
           `host ${host} is alive: run "docker openebs cluster leave" on that host. If it has just failed, its heartbeat ends within 15 s, rarely 5 minutes. --force removes the host anyway, but the host then registers again`,
         );
       if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: true });
-      await forgetNode(ctx, state, node);
+      await forgetNode(ctx, state, node, extensions);
       // A host that is alive registers again, and goes on with its operations.
       if (!alive) await operations.endAllOf(ctx, node);
     },
@@ -84,17 +86,22 @@ export function createNodeRequests(
 }
 
 /** Deletes the records and events of the node, but no records of volumes. If its plugin still runs, it registers again. */
-export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<void> {
+export async function forgetNode(
+  ctx: Ctx,
+  state: State,
+  node: string,
+  extensions: readonly ClusterExtension[],
+): Promise<void> {
   const obsolete = [
     keys.peer(node),
     keys.duty(node),
     keys.node(node),
     keys.nodeSettings(node),
     keys.alive(node),
-    keys.failoverPause(node),
     keys.rotationProgress(node),
     keys.pendingJoin(node),
     keys.inventory(node),
+    ...extensions.flatMap((one) => one.keysOfHost?.(node) ?? []),
   ];
   const deletions = obsolete.map((key): Operation => ({ delete: key }));
   await state.transact(ctx, { if: [], then: [...deletions, ...(await keepName(ctx, state, node))] });

@@ -4,7 +4,7 @@
  * - events
  * - records with a lease: their owner writes them again
  * - the inventory: containers change too quickly, and each host writes its list again
- * - evictions of projects: after a restore, a host would remove a project that has returned to it since
+ * - the keys below `keys.transient`
  * - a rotation of the certificate authority: it contains the new private key, and somebody may copy a backup anywhere. Each
  *   host has the rotation on its disk
  * - the passwords with which hosts log in to targets: a restore creates new ones (replace-etcd.ts)
@@ -60,7 +60,7 @@ export async function encodeStateBackup({ entries, revision }: StateSnapshot, no
       'cannot create a state backup: etcd has no record of the cluster. If the plugin has just started, try again in a moment. Otherwise etcd may have lost its data: restore a state backup with "docker openebs cluster state-backup restore FILE"',
     );
   const { id, incarnation = 0 } = records.cluster.decode(record.key, record.value);
-  const omitted = [keys.authority, keys.inventories, keys.projectEvictions];
+  const omitted = [keys.authority, keys.inventories, keys.transient];
   const kept = entries.filter(
     ({ key, leaseId }) => leaseId === undefined && !omitted.some((prefix) => key.startsWith(prefix)),
   );

@@ -1,10 +1,12 @@
-/** All keys in shared state. Other files must take them from here. */
+/** The keys of the core in shared state. Other files must take them from here. Each service has its own. */
 const root = '/openebs';
 
 /** The keys, and the prefixes of each kind of key. */
 export const keys = {
   root: `${root}/`,
   cluster: `${root}/cluster`,
+  /** State backups omit the keys below it, because their former values would do harm. */
+  transient: `${root}/transient/`,
   /** How many members the plugin's own etcd must have. */
   formation: `${root}/formation`,
   /** What each host reports about its member of etcd. */
@@ -39,10 +41,6 @@ export const keys = {
   allNodeSettings: `${root}/settings/`,
   /** Default placement of volumes. */
   placement: `${root}/placement`,
-  /** Default schedule and repository for the backups of volumes. */
-  backupDefault: `${root}/backup-default`,
-  /** When a host has last begun to delete unused data in a repository. */
-  prune: (repositoryId: string) => `${root}/prunes/${repositoryId}`,
   /**
    * Which containers a host has. Only the plugin writes here: `docker volume rm` relies on it. It belongs to no lease, because a
    * host that is switched off keeps its containers.
@@ -83,21 +81,10 @@ export const keys = {
   /** Long work on volumes. The record stays for a while after its end, so that users can see the result. */
   operation: (id: string) => `${root}/operations/${id}`,
   operations: `${root}/operations/`,
-  /** A place for backups, with its secrets. */
-  repository: (name: string) => `${root}/repositories/${name}`,
-  repositories: `${root}/repositories/`,
   /** A pool in a Ceph, with its key. */
   cephPool: (name: string) => `${root}/ceph-pools/${name}`,
   cephPools: `${root}/ceph-pools/`,
-  /** Where a project with the label `openebs.failover` runs, and which host takes over. */
-  failover: (name: string) => `${root}/failovers/${name}`,
-  failovers: `${root}/failovers/`,
-  /** Exists for FAILOVER_PAUSE after the plugin of a host has stopped on purpose. Its projects do not fail over meanwhile. */
-  failoverPause: (node: string) => `${root}/failover-pauses/${node}`,
-  failoverPauses: `${root}/failover-pauses/`,
-  projectEviction: (node: string, name: string) => `${root}/project-evictions/${node}/${name}`,
-  projectEvictions: `${root}/project-evictions/`,
-  /** The URLs that are called after each backup. */
+  /** The URLs that the plugin calls to report to its users. */
   notification: (kind: string) => `${root}/notifications/${kind}`,
   notifications: `${root}/notifications/`,
   eviction: (node: string, volumeId: string) => `${root}/evictions/${node}/${volumeId}`,

@@ -18,6 +18,7 @@ import { containerRecords } from './container-records.js';
  * prevent a damaged or hostile record from injecting other paths or arguments.
  */
 const id = z.string().regex(/^[a-z0-9][a-z0-9-]{0,40}$/);
+export { id as idShape };
 const pool = z.string().regex(poolPattern);
 const iqn = z.string().regex(/^iqn\.[a-z0-9.:-]{1,200}$/);
 const account = z.string().regex(/^[A-Za-z0-9_-]{1,128}$/);
@@ -161,158 +162,78 @@ export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
 /** The part of a volume's record that is about its time in the trash. */
 export type DeletionMark = z.infer<typeof deletion>;
 
-/** What the controller of a volume has last seen of its snapshots. Only for showing: its pool is the truth. */
-const snapshotSummary = z.object({
-  count: z.int().positive(),
-  /** Name of the one that was taken last, and its time (RFC 3339). */
-  newest: z.string(),
-  newestAt: z.string(),
-  /** Scheduled snapshots that do not expire, because the files of the volume have shrunk sharply after them. */
-  drops: z
-    .array(z.object({ snapshot: z.string(), fromBytes: bytes, toBytes: bytes }))
-    .readonly()
-    .optional(),
-});
-
-/** The part of a volume's record that is about its snapshots. */
-export type SnapshotSummary = z.infer<typeof snapshotSummary>;
-
-/** One backup in its repository. */
-const knownBackup = z.object({
-  /** The ID that restic has given it. */
-  id: z.string(),
-  /** Name of the repository. */
-  repository: z.string(),
-  /** The moment whose data it has, RFC 3339. */
-  at: z.string(),
-});
-
-/** One backup in the summary of a volume. */
-export type KnownBackup = z.infer<typeof knownBackup>;
-
-/** When (RFC 3339) and why a run has failed. */
-const failedRun = z.object({ at: z.string(), reason: z.string() });
-
-/** Names one scheduled backup of a volume. */
-const seriesPosition = z.object({ repositoryId: z.string(), sequence: z.int() });
-
-/** A sharp drop in the size of a volume (lib/sharp-drops.ts). */
-const sizeDrop = z.object({
-  /** The last backup with the former size. */
-  before: knownBackup,
-  fromBytes: z.number(),
-  toBytes: z.number(),
-  /** The backup with the smaller size. */
-  after: seriesPosition,
-  /** The first 8 digits of the ID of each backup that stays because of it. */
-  kept: z.array(z.string()),
-});
-
-/** One entry of `drops` in the summary of a volume. */
-export type SizeDrop = z.infer<typeof sizeDrop>;
-
-/** What the last runs have reported about the backups of a volume. Only for showing and warning: the repository is the truth. */
-const backupSummary = z.object({
-  /** The last one that succeeded, or the one from which the volume was restored. */
-  last: knownBackup.optional(),
-  /** Missing once a backup has succeeded again. */
-  failure: failedRun.optional(),
-  /** When a backup was last restored and compared without a difference, RFC 3339. */
-  verifiedAt: z.string().optional(),
-  /** Missing once a verification has succeeded again. A new backup does not end it, because it can share the damaged data. */
-  verifyFailure: failedRun.optional(),
-  /** Why its schedule could not remove old backups, and in how many runs in a row. */
-  retentionFailure: failedRun.extend({ count: z.int() }).optional(),
-  /** What the last check of this repository has found. Missing once a check has passed. */
-  damage: failedRun.extend({ repository: z.string() }).optional(),
-  /** The sharp drops for which its schedule keeps backups. */
-  drops: z.array(sizeDrop).optional(),
-  /** The user has released the drops up to this backup, or with `all` also the future ones. */
-  releasedDrops: z.union([seriesPosition, z.literal('all')]).optional(),
-  /** For a restored volume: the values of `backup` and `backup-verify` at the time of its backup. */
-  formerSchedules: z.record(z.string(), z.string()).optional(),
-  /** When the user has last changed the volume's schedules, RFC 3339. Nothing is overdue right after that. */
-  plannedAt: z.string().optional(),
-});
-
-/** The part of a volume's record that is about its backups. */
-export type BackupSummary = z.infer<typeof backupSummary>;
-
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
+
+/** Services add fields of their own (volumes/records/volume-fields.ts). */
+const volumeShape = {
+  name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
+  /** Short, lower case, unique: part of the names of containers, files and IQNs. */
+  id,
+  ...fixedOptions,
+  /** The size that the user has asked for. */
+  wantedBytes,
+  /** The data has grown at least once, so the volume was created with a smaller size. */
+  hasGrown: z.boolean().optional(),
+  /** Why the last growth was given up, or why the file system cannot grow now. */
+  growthFailure: z.string().optional(),
+  /** The host that uses the volume cannot grow its file system while it is mounted. */
+  growsAtNextMount: z.boolean().optional(),
+  /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
+  offlineGrowthFailed: z.boolean().optional(),
+  /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
+  replicas: z.tuple([replica], replica).readonly(),
+  /** The sector size of its device. */
+  sectorBytes: z.literal(sectorSizes).default(512),
+  /** Which of these the user gave. */
+  given: z.array(z.enum(directoryOptions)).readonly().optional(),
+  /** The former name of the RBD image with which the volume, or the origin of this clone, has begun. */
+  importedImage: z.string().optional(),
+  /** creating: the target does not run yet. removing: cannot be canceled. */
+  status: z.enum(['creating', 'ready', 'removing']),
+  reservation: reservation.optional(),
+  populating: populating.optional(),
+  /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
+  cloning: z.object({ originId: id }).optional(),
+  /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
+  updated: z.array(z.string()).readonly().optional(),
+  /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
+  goesToTrash: z.boolean().optional(),
+  /** Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier. */
+  keepMs: z.number().nonnegative().optional(),
+  /** Only in the trash. */
+  deletion: deletion.optional(),
+  /** True once mkfs has succeeded. After that, mkfs never runs again. */
+  formatted: z.boolean(),
+  /** Epoch of the newest attachment. Each new attachment adds one. */
+  epoch: z.int().nonnegative(),
+  /**
+   * The newest attachment, also after its release. Unlike the epoch, `number` grows even if a host attaches with its last account
+   * again. No other host has attached the volume after number `after`, or since the time `since` (RFC 3339, by that host's clock).
+   */
+  lastUse: z
+    .object({
+      node: z.string(),
+      number: z.int().positive(),
+      after: z.int().nonnegative(),
+      since: z.string(),
+    })
+    .optional(),
+  /** A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is fenced. */
+  needsFence: z.boolean().optional(),
+  /** RFC 3339. */
+  createdAt: z.string(),
+  /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */
+  failure: z.string().optional(),
+};
+
+/** The names of the fields of a volume's record that belong to no service. */
+export const coreVolumeFields = Object.keys(volumeShape);
 
 /** The codec of each kind of record. keys.ts says where each is stored. */
 export const records = {
   ...clusterRecords,
   ...containerRecords,
-  volume: codec('volume', {
-    name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
-    /** Short, lower case, unique: part of the names of containers, files and IQNs. */
-    id,
-    ...fixedOptions,
-    /** The size that the user has asked for. */
-    wantedBytes,
-    /** The data has grown at least once, so the volume was created with a smaller size. */
-    hasGrown: z.boolean().optional(),
-    /** Why the last growth was given up, or why the file system cannot grow now. */
-    growthFailure: z.string().optional(),
-    /** The host that uses the volume cannot grow its file system while it is mounted. */
-    growsAtNextMount: z.boolean().optional(),
-    /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
-    offlineGrowthFailed: z.boolean().optional(),
-    /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
-    replicas: z.tuple([replica], replica).readonly(),
-    /** The sector size of its device. */
-    sectorBytes: z.literal(sectorSizes).default(512),
-    /** Which of these the user gave. */
-    given: z.array(z.enum(directoryOptions)).readonly().optional(),
-    /** The former name of the RBD image with which the volume, or the origin of this clone, has begun. */
-    importedImage: z.string().optional(),
-    /** creating: the target does not run yet. removing: cannot be canceled. */
-    status: z.enum(['creating', 'ready', 'removing']),
-    reservation: reservation.optional(),
-    populating: populating.optional(),
-    /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
-    cloning: z.object({ originId: id }).optional(),
-    /** Missing if the volume has no snapshot. */
-    snapshots: snapshotSummary.optional(),
-    /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
-    snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
-    backups: backupSummary.optional(),
-    /** The series of its backups, if another volume has begun it (services/backups/format.ts). Read it with `lineageOf`. */
-    lineage: id.optional(),
-    /** When (RFC 3339) a repository last had all that its schedule asks for. It only saves requests: the repository decides. */
-    scheduledBackup: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
-    /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
-    updated: z.array(z.string()).readonly().optional(),
-    /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
-    goesToTrash: z.boolean().optional(),
-    /** Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier. */
-    keepMs: z.number().nonnegative().optional(),
-    /** Only in the trash. */
-    deletion: deletion.optional(),
-    /** True once mkfs has succeeded. After that, mkfs never runs again. */
-    formatted: z.boolean(),
-    /** Epoch of the newest attachment. Each new attachment adds one. */
-    epoch: z.int().nonnegative(),
-    /**
-     * The newest attachment, also after its release. Unlike the epoch, `number` grows even if a host attaches with its last account
-     * again. No other host has attached the volume after number `after`, or since the time `since` (RFC 3339, by that host's clock).
-     */
-    lastUse: z
-      .object({
-        node: z.string(),
-        number: z.int().positive(),
-        after: z.int().nonnegative(),
-        since: z.string(),
-      })
-      .optional(),
-    /** A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is fenced. */
-    needsFence: z.boolean().optional(),
-    /** RFC 3339. */
-    createdAt: z.string(),
-    /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */
-    failure: z.string().optional(),
-  }),
+  volume: codec('volume', volumeShape),
   target: codec('target', {
     volume: z.string(),
     volumeId: id,
@@ -446,23 +367,14 @@ export const records = {
     /** In the syntax of the setting PLACEMENT. */
     options: z.string().max(2000),
   }),
-  backupDefault: codec('backup default', {
-    /** As the options of a volume. They count for each volume that has no value of its own. */
-    backupSchedule: recordedOptions.backupSchedule,
-    backupRepository: recordedOptions.backupRepository,
-    backupVerification: recordedOptions.backupVerification,
-    /** When a user has last changed it, RFC 3339. */
-    since: z.string(),
-  }),
   earlyDeletion: codec('earlyDeletion', earlyDeletionShape.shape),
-  prune: codec('prune', { at: z.string() }),
   notification: codec('notification', {
     kind: z.enum(notificationKinds),
     /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). Missing after a restore. */
     secretUrl: z.url().optional(),
     isForFailuresOnly: z.boolean(),
     /** Missing once a call has succeeded again. */
-    failure: failedRun.optional(),
+    failure: z.object({ at: z.string(), reason: z.string() }).optional(),
   }),
 } as const;
 
@@ -521,7 +433,7 @@ export type NodeSettingsRecord = Decoded<'nodeSettings'>;
 /** Which containers and local volumes a host has. */
 export type InventoryRecord = Decoded<'inventory'>;
 
-/** A URL that the plugin calls after each backup. */
+/** A URL that the plugin calls to report to its users. */
 export type NotificationRecord = Decoded<'notification'>;
 
 /** One Docker event in the journal. */
@@ -529,6 +441,3 @@ export type EventRecord = Decoded<'event'>;
 
 /** The value that one registrator wants for a key. */
 export type ClaimRecord = Decoded<'claim'>;
-
-/** The cluster's default for the backup options of volumes. */
-export type BackupDefaultRecord = Decoded<'backupDefault'>;

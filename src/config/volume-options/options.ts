@@ -3,7 +3,7 @@
  *
  * To add an option, add an entry to `volumeOptions`. From it follow the check of the value, the field of the volume's record
  * (cluster/state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
- * docs/volumes.md.
+ * docs/volumes.md. The functions get the options of services as a parameter. Their values are further fields of the same objects.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
@@ -14,9 +14,8 @@ import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import { nearest, quote } from '../../lib/text.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
-import { otherOptions } from './other-options.js';
-import { scheduleOptions } from './schedule-options.js';
-import { option, type VolumeOption } from './volume-option.js';
+import { type Description, otherOptions } from './other-options.js';
+import { option, type ServiceOptions, type VolumeOption } from './volume-option.js';
 
 const readNumber = (text: string) => (/^(0|[1-9]\d{0,14})$/.test(text) ? Number(text) : null);
 
@@ -152,7 +151,6 @@ export const volumeOptions = {
     fallback: 'thin',
     isInspected: true,
   }),
-  ...scheduleOptions,
   from: option({
     name: 'from',
     otherNames: ['clone', 'source', 'origin'],
@@ -191,20 +189,28 @@ export interface VolumeSpec extends VolumeOptions {
   readonly importedImage?: string | undefined;
 }
 
-const entries = Object.entries(volumeOptions) as [keyof VolumeOptions, VolumeOption<unknown>][];
-const described = [...entries.map(([, option]) => option), ...otherOptions];
+type Entry = readonly [field: string, option: VolumeOption<unknown>];
+
+function entriesOf(ofServices: ServiceOptions): Entry[] {
+  return [...Object.entries(volumeOptions), ...Object.entries(ofServices)];
+}
+
+/** A record lacks the option of a service if it is older than that option. */
+function valueOf(values: object, [field, { fallback }]: Entry): unknown {
+  return fallback === null || field in values ? Reflect.get(values, field) : fallback;
+}
 
 /** The fields of the volume's record. */
 export const recordedOptions = Object.fromEntries(
-  entries.map(([field, { record, fallback }]) => [
+  entriesOf({}).map(([field, { record, fallback }]) => [
     field,
     fallback === null ? record : record.default(fallback),
   ]),
 ) as { [Field in keyof VolumeOptions]: z.ZodType<VolumeOptions[Field]> };
 
-function fallbackOf([field, { fallback }]: (typeof entries)[number], defaults: OptionDefaults): unknown {
-  const settings: Partial<VolumeOptions> = defaults;
-  return fallback ?? settings[field];
+function fallbackOf(entry: Entry, defaults: OptionDefaults): unknown {
+  const [, { fallback }] = entry;
+  return fallback ?? valueOf(defaults, entry);
 }
 
 function textOf<T>(option: VolumeOption<T>, value: T): string {
@@ -214,9 +220,10 @@ function textOf<T>(option: VolumeOption<T>, value: T): string {
 /** Name, default, meaning and allowed values of each option, for `-o help` and docs/volumes.md. */
 export function optionTable(
   defaults: OptionDefaults,
+  ofServices: ServiceOptions = {},
 ): (readonly [name: string, fallback: string, meaning: string, allowed: string])[] {
   return [
-    ...entries.map((entry) => {
+    ...entriesOf(ofServices).map((entry) => {
       const [, option] = entry;
       const { name, meaning, allowed } = option;
       return [name, textOf(option, fallbackOf(entry, defaults)), meaning, allowed] as const;
@@ -228,8 +235,8 @@ export function optionTable(
 }
 
 /** The answer to `-o help`. */
-function describeOptions(defaults: OptionDefaults): string {
-  const rows = [['OPTION', 'DEFAULT', 'MEANING', 'ALLOWED'] as const, ...optionTable(defaults)];
+function describeOptions(defaults: OptionDefaults, ofServices: ServiceOptions): string {
+  const rows = [['OPTION', 'DEFAULT', 'MEANING', 'ALLOWED'] as const, ...optionTable(defaults, ofServices)];
   const widths = [0, 1, 2].map((column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
   const lines = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
   const lists = fileSystems.flatMap((fs) => [
@@ -247,7 +254,7 @@ function rejection(name: string, text: string, allowed: string): AppError {
   );
 }
 
-function unknownOption(name: string, value: string): AppError {
+function unknownOption(name: string, value: string, described: readonly Description[]): AppError {
   const names = described.map((option) => option.name);
   const same = described.find(({ otherNames }) => otherNames?.includes(name.toLowerCase()));
   const near = same?.name ?? nearest(name, names);
@@ -294,11 +301,14 @@ function rejectIfAboveAutogrow({ sizeBytes, autogrowBytes }: VolumeOptions, text
 export function parseOptions(
   options: Readonly<Record<string, string>>,
   defaults: OptionDefaults,
+  ofServices: ServiceOptions = {},
 ): VolumeSpec {
+  const entries = entriesOf(ofServices);
+  const described = [...entries.map(([, option]) => option), ...otherOptions];
   const given = new Map(Object.entries(options));
-  if (given.has('help')) throw new AppError('invalid_argument', describeOptions(defaults));
+  if (given.has('help')) throw new AppError('invalid_argument', describeOptions(defaults, ofServices));
   const unknown = [...given.keys()].find((name) => !described.some((known) => known.name === name));
-  if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '');
+  if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '', described);
   const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
   const values = entries.map((entry) => {
     const [field, option] = entry;
@@ -321,8 +331,9 @@ export function parseOptions(
 export function parseChanges(
   options: Readonly<Record<string, string>>,
   volume: VolumeOptions,
+  ofServices: ServiceOptions = {},
 ): Partial<VolumeOptions> {
-  const changeable = entries.filter(([, { isChangeable }]) => isChangeable === true);
+  const changeable = entriesOf(ofServices).filter(([, { isChangeable }]) => isChangeable === true);
   const values = Object.entries(options).map(([name, text]) => {
     const entry = changeable.find(([, option]) => option.name === name);
     if (entry !== undefined) return [entry[0], parseValue(entry[1], text, volume.fs)] as const;
@@ -360,19 +371,29 @@ export function parseOption<T>(option: VolumeOption<T>, text: string): T {
  * Like `parseOptions` for a clone: options that the user has not given follow its origin.
  * @throws AppError `invalid_argument`
  */
-export function parseCloneOptions(options: Readonly<Record<string, string>>, origin: VolumeSpec): VolumeSpec {
-  const inherited = entries
+export function parseCloneOptions(
+  options: Readonly<Record<string, string>>,
+  origin: VolumeSpec,
+  ofServices: ServiceOptions = {},
+): VolumeSpec {
+  const inherited = entriesOf(ofServices)
     .filter(([, { name, inClone }]) => inClone !== undefined && !Object.hasOwn(options, name))
-    .map(([field]) => [field, origin[field]] as const);
+    .map((entry) => [entry[0], valueOf(origin, entry)] as const);
   const { sectorBytes, given, importedImage } = origin;
   const fixed = { sectorBytes, given, ...(importedImage !== undefined && { importedImage }) };
-  return { ...parseOptions(options, origin), ...Object.fromEntries(inherited), ...fixed };
+  return { ...parseOptions(options, origin, ofServices), ...Object.fromEntries(inherited), ...fixed };
 }
 
 /** Like `describeDifference`, but only for the options that a clone must share with its origin. */
-export function describeCloneDifference(origin: VolumeOptions, clone: VolumeOptions): string | undefined {
-  const free = entries.filter(([, { inClone }]) => inClone !== 'same').map(([field]) => field);
-  return describeDifference(origin, clone, free);
+export function describeCloneDifference(
+  origin: VolumeOptions,
+  clone: VolumeOptions,
+  ofServices: ServiceOptions = {},
+): string | undefined {
+  const free = entriesOf(ofServices)
+    .filter(([, { inClone }]) => inClone !== 'same')
+    .map(([field]) => field);
+  return describeDifference(origin, clone, free, ofServices);
 }
 
 /**
@@ -384,13 +405,15 @@ export function describeDifference(
   existing: VolumeOptions,
   wanted: VolumeOptions,
   ignored: readonly string[] = [],
+  ofServices: ServiceOptions = {},
 ): string | undefined {
-  const different = entries.find(
-    ([field]) => !ignored.includes(field) && !isDeepStrictEqual(existing[field], wanted[field]),
+  const different = entriesOf(ofServices).find(
+    (entry) =>
+      !ignored.includes(entry[0]) && !isDeepStrictEqual(valueOf(existing, entry), valueOf(wanted, entry)),
   );
   if (different === undefined) return undefined;
-  const [field, option] = different;
-  const [is, requested] = [existing[field], wanted[field]].map((value) => {
+  const [, option] = different;
+  const [is, requested] = [valueOf(existing, different), valueOf(wanted, different)].map((value) => {
     const text = textOf(option, value);
     return Array.isArray(value) || text === '' ? quote(text, 200) : text;
   });
@@ -398,20 +421,29 @@ export function describeDifference(
 }
 
 /** The options that `docker volume inspect` shows, by field. Leaves out empty texts. */
-export function inspectedOptions(volume: VolumeOptions): Partial<VolumeOptions> {
-  const shown = entries.filter(([field, option]) => option.isInspected === true && volume[field] !== '');
-  return Object.fromEntries(shown.map(([field]) => [field, volume[field]]));
+export function inspectedOptions(volume: VolumeOptions, ofServices: ServiceOptions): Partial<VolumeOptions> {
+  const shown = entriesOf(ofServices).filter(([, { isInspected }]) => isInspected === true);
+  const values = shown.map((entry) => [entry[0], valueOf(volume, entry)] as const);
+  return Object.fromEntries(values.filter(([, value]) => value !== ''));
+}
+
+/** Returns the names of the options that `formatOptions` can return. */
+export function formattedOptionNames(ofServices: ServiceOptions): string[] {
+  return entriesOf(ofServices).flatMap(([field, { name }]) => (field === 'from' ? [] : name));
 }
 
 /** Returns the texts of `-o` that create an equal volume. Leaves out what is the default on every host, and the origin of a clone. */
-export function formatOptions(spec: VolumeSpec): Record<string, string> {
+export function formatOptions(spec: VolumeSpec, ofServices: ServiceOptions): Record<string, string> {
   // A resize by hand can pass the limit of `autogrow`, which a new volume would reject.
   const autogrowBytes = spec.autogrowBytes < spec.sizeBytes ? 0 : spec.autogrowBytes;
   const volume = { ...spec, autogrowBytes, from: '' };
   const given = new Set<string>(spec.given);
-  const texts = entries
-    .filter(([field, { fallback }]) => given.has(field) || !isDeepStrictEqual(volume[field], fallback))
-    .map(([field, option]) => [option.name, textOf(option, volume[field])] as const);
+  const texts = entriesOf(ofServices).flatMap((entry) => {
+    const [field, option] = entry;
+    const value = valueOf(volume, entry);
+    const isDefault = !given.has(field) && isDeepStrictEqual(value, option.fallback);
+    return isDefault ? [] : [[option.name, textOf(option, value)] as const];
+  });
   // `parseSize` does not read the word that follows an odd size.
   return Object.fromEntries(texts.map(([name, text]) => [name, text.replace(/^(\d+) bytes$/, '$1')]));
 }

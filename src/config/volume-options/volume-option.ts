@@ -24,5 +24,8 @@ export interface VolumeOption<T> extends Description {
   readonly inClone?: 'same' | 'default';
 }
 
+/** The options that services add, by their fields in the volume's record. */
+export type ServiceOptions = Readonly<Record<string, VolumeOption<unknown>>>;
+
 /** Declares an option. The compiler takes the type of its value from `record`. */
 export const option = <T>(entry: VolumeOption<T>): VolumeOption<T> => entry;

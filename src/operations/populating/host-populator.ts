@@ -31,8 +31,8 @@ import { isHeldExclusively, parseVolumeName, replicaOf } from '../../volumes/rec
 import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
-import type { Summaries } from '../../services/snapshots/summaries.js';
 import type { Population, Populator, VolumeToCreate } from './populator.js';
+import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
 /** What it takes to populate the volumes of this host. */
 export interface PopulatorDeps
@@ -44,7 +44,7 @@ export interface PopulatorDeps
   readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'change'>;
   readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
-  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly snapshotChanges: SnapshotChanges;
 }
 
 const ignoreProgress = () => undefined;
@@ -154,7 +154,7 @@ export class HostPopulator implements Populator {
   }
 
   async #takeSnapshot(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<string> {
-    const { pools, snapshotSpace, summaries, targets } = this.#deps;
+    const { pools, snapshotSpace, snapshotChanges, targets } = this.#deps;
     const replica = replicaOf(volume);
     const pool = pools.of(replica.pool);
     const operation = firstSnapshotOf(population);
@@ -180,7 +180,7 @@ export class HostPopulator implements Populator {
     } finally {
       await pool.snapshots.discard(replica, name);
     }
-    await summaries.refresh(ctx, volume);
+    await snapshotChanges.note(ctx, volume);
     return name;
   }
 
@@ -219,7 +219,7 @@ export class HostPopulator implements Populator {
 
   /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
   async #deleteSnapshots(ctx: Ctx, population: Population): Promise<void> {
-    const { pools, records, snapshotSpace, summaries } = this.#deps;
+    const { pools, records, snapshotSpace, snapshotChanges } = this.#deps;
     const volume = records.volume(population.volume);
     if (volume?.reservation?.operation !== population.operation) return;
     const replica = replicaOf(volume);
@@ -228,7 +228,7 @@ export class HostPopulator implements Populator {
       if ([population.operation, firstSnapshotOf(population)].includes(operation))
         await snapshots.delete(ctx, replica, name);
     snapshotSpace.released(replica.pool);
-    await summaries.refresh(ctx, volume);
+    await snapshotChanges.note(ctx, volume);
     await this.#release(ctx, population, volume);
   }
 

@@ -4,17 +4,19 @@
  * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, also if the host with the data, or its
  * schedule, does not run.
  */
-import { attempt } from '../../lib/attempt.js';
 import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
-import type {
-  BackupDefaultRecord,
-  BackupSummary,
-  SizeDrop,
-  VolumeRecord,
-} from '../../cluster/state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
 import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
+import { knownDefault, type BackupDefaultRecord, type CachedRecords } from './records.js';
+import {
+  backupFields,
+  type BackupFields,
+  type BackupSummary,
+  type SizeDrop,
+  summaryOf,
+} from './volume-fields.js';
 
 /** Something that is wrong with the backups of a volume. */
 export interface BackupProblem {
@@ -50,18 +52,15 @@ const limits: Readonly<Record<Period, { readonly everyMs: number; readonly grace
 };
 
 /** Judges the backups of a volume. Never throws: a damaged default must not keep Docker from listing volumes. */
-export function backupHealthOf(
-  records: Pick<KnownVolumes, 'backupDefault'>,
-  volume: VolumeRecord,
-): BackupHealth {
-  const defaults = attempt(() => records.backupDefault()) ?? null;
+export function backupHealthOf(records: CachedRecords, volume: VolumeRecord): BackupHealth {
+  const defaults = knownDefault(records);
   const plan = backupPlanOf(volume, defaults);
-  return { ...volume.backups, plan, problems: problemsOf(volume, plan, defaults, Date.now()) };
+  return { ...summaryOf(volume), plan, problems: problemsOf(volume, plan, defaults, Date.now()) };
 }
 
 /** Judges all volumes of the cluster that have or should have backups, by their names. */
 export function backupHealthOfAll(
-  records: Pick<KnownVolumes, 'backupDefault' | 'volumes'>,
+  records: CachedRecords & Pick<KnownVolumes, 'volumes'>,
 ): Record<string, BackupHealth> {
   const all = records.volumes().map((volume) => [volume.name, backupHealthOf(records, volume)] as const);
   return Object.fromEntries(
@@ -73,31 +72,27 @@ export function backupHealthOfAll(
 
 /** Returns the summary after the user has changed these options. Who ends a schedule has dealt with its failure. */
 export function withChangedPlan(
-  summary: BackupSummary | undefined,
-  {
-    backupSchedule,
-    backupVerification,
-  }: Partial<Pick<VolumeRecord, 'backupSchedule' | 'backupVerification'>>,
-): BackupSummary | undefined {
-  if (backupSchedule === undefined && backupVerification === undefined) return summary;
+  summary: BackupSummary,
+  { backupSchedule, backupVerification }: Partial<BackupFields>,
+): BackupSummary {
   return {
     ...summary,
     plannedAt: new Date().toISOString(),
-    failure: backupSchedule === 'none' ? undefined : summary?.failure,
-    verifyFailure: backupVerification === 'none' ? undefined : summary?.verifyFailure,
+    failure: backupSchedule === 'none' ? undefined : summary.failure,
+    verifyFailure: backupVerification === 'none' ? undefined : summary.verifyFailure,
   };
 }
 
 /** Returns the summary after the user has released the drops that it has; with `isForGood`, also all later ones. */
-export function withReleasedDrops(summary: BackupSummary | undefined, isForGood: boolean): BackupSummary {
-  const earlier = summary?.releasedDrops === 'all' ? undefined : summary?.releasedDrops;
-  const releasedDrops = isForGood ? 'all' : (summary?.drops?.at(-1)?.after ?? earlier);
+export function withReleasedDrops(summary: BackupSummary, isForGood: boolean): BackupSummary {
+  const earlier = summary.releasedDrops === 'all' ? undefined : summary.releasedDrops;
+  const releasedDrops = isForGood ? 'all' : (summary.drops?.at(-1)?.after ?? earlier);
   return { ...summary, drops: undefined, releasedDrops };
 }
 
 /** Returns the sequence number of the backup in this repository before which the user has released all drops. */
-export function releasedUpTo(summary: BackupSummary | undefined, repositoryId: string): number {
-  const released = summary?.releasedDrops;
+export function releasedUpTo(summary: BackupSummary, repositoryId: string): number {
+  const released = summary.releasedDrops;
   if (released === 'all') return Infinity;
   return released?.repositoryId === repositoryId ? released.sequence : 0;
 }
@@ -115,8 +110,8 @@ function problemsOf(
   nowMs: number,
 ): BackupProblem[] {
   if (volume.status !== 'ready') return [];
-  const { drops, failure, formerSchedules, verifyFailure } = volume.backups ?? {};
-  const lost = lostSchedulesOf(formerSchedules, volume, defaults).join(' ');
+  const { drops, failure, formerSchedules, verifyFailure } = summaryOf(volume);
+  const lost = lostSchedulesOf(formerSchedules, backupFields.of(volume), defaults).join(' ');
   const texts: readonly (readonly [BackupProblem['kind'], string | undefined])[] = [
     ['damaged', describeDamage(volume)],
     [
@@ -137,28 +132,28 @@ function describe({ at, reason }: { readonly at: string; readonly reason: string
   return `at ${at}: ${reason}`;
 }
 
-function describeDamage({ backups }: VolumeRecord): string | undefined {
-  const { damage, last } = backups ?? {};
+function describeDamage(volume: VolumeRecord): string | undefined {
+  const { damage, last } = summaryOf(volume);
   return damage && damage.repository === last?.repository ? damage.reason : undefined;
 }
 
 /** One failure is no problem: the long backup of another host can hold the lock of the repository. */
-function describeFailedRetention({ backups }: VolumeRecord, plan: BackupPlan): string | undefined {
-  const failure = backups?.retentionFailure;
+function describeFailedRetention(volume: VolumeRecord, plan: BackupPlan): string | undefined {
+  const failure = summaryOf(volume).retentionFailure;
   if (failure === undefined || failure.count < 2 || plan.schedule.size === 0) return undefined;
   return `the removal of its old backups has failed ${String(failure.count)} times, last ${describe(failure)}`;
 }
 
 function describeLateBackup(volume: VolumeRecord, plan: BackupPlan, nowMs: number): string | undefined {
   const period = periods.find((one) => plan.schedule.has(one));
-  const lastAt = volume.backups?.last?.at;
+  const lastAt = summaryOf(volume).last?.at;
   if (period === undefined || !isOverdue(period, lastAt, plan.since, nowMs)) return undefined;
   return `its ${period} backup is overdue: ${describeLast(lastAt, nowMs)}`;
 }
 
 function describeLateVerification(volume: VolumeRecord, plan: BackupPlan, nowMs: number): string | undefined {
   const { verification: period } = plan;
-  const { last, verifiedAt } = volume.backups ?? {};
+  const { last, verifiedAt } = summaryOf(volume);
   if (period === null || last === undefined) return undefined;
   if (!isOverdue(period, verifiedAt, plan.verificationSince, nowMs)) return undefined;
   return `the ${period} verification of its backup is overdue: ${describeLast(verifiedAt, nowMs)}`;

@@ -8,8 +8,9 @@ import {
   periods,
   type Schedule,
 } from '../../lib/time-schedule.js';
-import type { BackupDefaultRecord, VolumeRecord } from '../../cluster/state/records.js';
-import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { type BackupDefaultRecord, type CachedRecords, knownRepositoryNames } from './records.js';
+import { backupFields, summaryOf } from './volume-fields.js';
 
 /** When and where a volume is backed up. */
 export interface BackupPlan {
@@ -27,11 +28,12 @@ export interface BackupPlan {
 
 /** Returns the plan of a volume. Each of its options wins against the default. */
 export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): BackupPlan {
-  const followed = volume.backupSchedule === '' ? defaults : null;
-  const verification = volume.backupVerification || defaults?.backupVerification;
+  const own = backupFields.of(volume);
+  const followed = own.backupSchedule === '' ? defaults : null;
+  const verification = own.backupVerification || defaults?.backupVerification;
   return {
-    schedule: parseSchedule((followed ?? volume).backupSchedule) ?? new Map<Period, number>(),
-    repository: volume.backupRepository || (defaults?.backupRepository ?? ''),
+    schedule: parseSchedule((followed ?? own).backupSchedule) ?? new Map<Period, number>(),
+    repository: own.backupRepository || (defaults?.backupRepository ?? ''),
     verification: periods.find((period) => period === verification) ?? null,
     since: lastChangeOf(volume, followed),
     verificationSince: lastChangeOf(volume, defaults),
@@ -75,8 +77,8 @@ export function lostSchedulesOf(
     .map(([name, value]) => `${name}=${value}`);
 }
 
-function lastChangeOf({ createdAt, backups }: VolumeRecord, defaults: BackupDefaultRecord | null): string {
-  const changes = [createdAt, backups?.plannedAt ?? '', defaults?.since ?? ''];
+function lastChangeOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): string {
+  const changes = [volume.createdAt, summaryOf(volume).plannedAt ?? '', defaults?.since ?? ''];
   return changes.reduce((one, other) => (one > other ? one : other));
 }
 
@@ -94,9 +96,9 @@ export function missingRepositoryError(name: string, existing: readonly string[]
  * Checks the value of the option `backup-repo`, so that a typing error does not wait for the first backup.
  * @throws `invalid_argument`
  */
-export function checkRepositoryOption(records: Pick<KnownVolumes, 'repositoryNames'>, name = ''): void {
+export function checkRepositoryOption(records: CachedRecords, name = ''): void {
   if (name === '') return;
-  const existing = records.repositoryNames();
+  const existing = knownRepositoryNames(records);
   if (existing.includes(name)) return;
   throw new AppError(
     'invalid_argument',
@@ -105,6 +107,6 @@ export function checkRepositoryOption(records: Pick<KnownVolumes, 'repositoryNam
 }
 
 /** Returns the ID of the series to which the backups of the volume belong. */
-export function lineageOf({ id, lineage }: VolumeRecord): string {
-  return lineage ?? id;
+export function lineageOf(volume: VolumeRecord): string {
+  return backupFields.of(volume).lineage ?? volume.id;
 }

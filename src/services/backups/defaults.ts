@@ -2,12 +2,12 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
-import { keys } from '../../cluster/state/keys.js';
-import { type BackupDefaultRecord, records } from '../../cluster/state/records.js';
 import type { Entry, State } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
-import { parseOption, volumeOptions } from '../../config/volume-options/options.js';
+import { parseOption } from '../../config/volume-options/options.js';
 import type { Repositories } from './repositories/repositories.js';
+import { backupKeys, backupDefaultRecord, type BackupDefaultRecord } from './records.js';
+import { backupOptions } from './volume-fields.js';
 
 /** Values by the names of their options. */
 export type OptionTexts = Readonly<Record<string, string>>;
@@ -23,7 +23,7 @@ const FIELDS = ['backupSchedule', 'backupRepository', 'backupVerification'] as c
 
 /** Returns the options that have a default. */
 export async function readBackupDefault(ctx: Ctx, { state }: DefaultsDeps): Promise<OptionTexts> {
-  return textsOf(decode(await state.get(ctx, keys.backupDefault)));
+  return textsOf(decode(await state.get(ctx, backupKeys.backupDefault)));
 }
 
 /**
@@ -35,22 +35,22 @@ export async function changeBackupDefault(
   deps: DefaultsDeps,
   options: OptionTexts,
 ): Promise<OptionTexts> {
-  const key = keys.backupDefault;
+  const key = backupKeys.backupDefault;
   const changes = Object.fromEntries(Object.entries(options).map(parseChange));
   for (;;) {
     const entry = await deps.state.get(ctx, key);
     const changed = { ...decode(entry), ...changes, since: new Date().toISOString() };
     if (changed.backupRepository !== '' || !['', 'none'].includes(changed.backupSchedule))
       await deps.repositories.get(ctx, changed.backupRepository);
-    const then = [{ put: key, value: records.backupDefault.encode(changed) }];
+    const then = [{ put: key, value: backupDefaultRecord.encode(changed) }];
     if ((await deps.state.transact(ctx, { if: [unchanged(key, entry)], then })).ok) return textsOf(changed);
   }
 }
 
 function parseChange([name, text]: readonly [string, string]): readonly [string, string] {
-  const field = FIELDS.find((one) => volumeOptions[one].name === name);
-  if (field !== undefined) return [field, parseOption(volumeOptions[field], text)];
-  const allowed = FIELDS.map((one) => volumeOptions[one].name).join(', ');
+  const field = FIELDS.find((one) => backupOptions[one].name === name);
+  if (field !== undefined) return [field, parseOption<string>(backupOptions[field], text)];
+  const allowed = FIELDS.map((one) => backupOptions[one].name).join(', ');
   throw new AppError(
     'invalid_argument',
     `option ${quote(name)} has no default for backups; allowed: ${allowed}`,
@@ -58,8 +58,8 @@ function parseChange([name, text]: readonly [string, string]): readonly [string,
 }
 
 function decode(entry: Entry | null): BackupDefaultRecord {
-  return records.backupDefault.decode(
-    keys.backupDefault,
+  return backupDefaultRecord.decode(
+    backupKeys.backupDefault,
     entry?.value ?? JSON.stringify({ schema: 1, since: '' }),
   );
 }
@@ -68,6 +68,6 @@ function textsOf(record: BackupDefaultRecord): OptionTexts {
   const set = FIELDS.filter((field) => record[field] !== '');
   return {
     backup: 'none',
-    ...Object.fromEntries(set.map((field) => [volumeOptions[field].name, record[field]])),
+    ...Object.fromEntries(set.map((field) => [backupOptions[field].name, record[field]])),
   };
 }

@@ -1,3 +1,4 @@
+import path from 'node:path';
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
@@ -16,13 +17,22 @@ import { buildRestic } from './restic/build.js';
 import { Restores } from './restore/restores.js';
 import { maxHoldSetting } from './settings.js';
 import { buildBackupWatch } from './watch/build.js';
+import { volumeExtension } from './volume-extension.js';
+import { clusterExtension } from './records.js';
+
+/** Lists the URLs of the repositories that root on this host has named. */
+const ALLOWED_FILE = 'allowed-repositories';
 
 export const plugin: ServicePlugin<BackupsHealth> = {
+  files: [ALLOWED_FILE],
+  volumes: volumeExtension,
+  cluster: clusterExtension,
   metrics: [backupMetrics],
   start(ctx, core, apiOf) {
     const { cache, config, duplicate, events, jobs, link, node, operations, paths, pools, records, state } =
       core;
-    const { populator, privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
+    const { extensions, notifications, populator } = core;
+    const { privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
     const repositories = createRepositories(state, cache);
     const allowed = openAllowedRepositories(ctx, core, repositories);
     const { restic, setup } = buildRestic(ctx, {
@@ -47,8 +57,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     });
     const watch = buildBackupWatch({
       node,
-      duplicate,
-      state,
+      notifications,
       records,
       operations,
       events,
@@ -57,16 +66,13 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       repositories,
       restic,
     });
-    const { integrity, notifications, reports, verifications } = watch;
-    core.trash.earlyDeletions.start(ctx, {
-      events,
-      notify: (caller, text) => notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
-    });
+    const { integrity, reports, verifications } = watch;
     const making = startMaking(ctx, {
       node,
       duplicate,
       state,
       records,
+      extensions,
       liveness: core.liveness,
       link,
       operations,
@@ -92,6 +98,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       link,
       operations,
       pools,
+      extensions,
       defaults: core.defaults,
       trash: core.trash,
       service: core.volumes,
@@ -123,7 +130,10 @@ function openAllowedRepositories(
   { config, isAlone, paths }: Core,
   repositories: Repositories,
 ): AllowedRepositories {
-  const allowed = new AllowedRepositories(paths.view(paths.allowedRepositories), config.clusterApi);
+  const allowed = new AllowedRepositories(
+    paths.view(path.join(paths.state, ALLOWED_FILE)),
+    config.clusterApi,
+  );
   // The list may be missing. On a single host, nobody else can have written the records.
   const ownUrls = isAlone ? repositories.known().map(({ url }) => url) : [];
   allowed.initialize(ownUrls).catch((err: unknown) => {

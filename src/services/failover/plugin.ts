@@ -1,6 +1,7 @@
+import path from 'node:path';
 import { freemem } from 'node:os';
 import { keys } from '../../cluster/state/keys.js';
-import { records } from '../../cluster/state/records.js';
+import { records as codecs } from '../../cluster/state/records.js';
 import { settingOf } from '../../config/config.js';
 import { identifyEngineRun } from '../../docker/engine-run.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
@@ -17,8 +18,20 @@ import { BootHold } from './takeover/boot-hold.js';
 import type { TakeoverDeps } from './takeover/deps.js';
 import { Takeovers } from './takeover/takeovers.js';
 import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
+import { rejectIfFailedOver } from './takeover/evictions.js';
+import { clusterExtension } from './cluster-extension.js';
+
+/** Has a file for each project of which this host is the standby, with its configuration. */
+const STANDBY_DIRECTORY = 'standby';
 
 export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
+  files: [STANDBY_DIRECTORY],
+  volumes: {
+    checkMount({ node, records }, volume) {
+      rejectIfFailedOver({ node, cache: records.cache }, volume);
+    },
+  },
+  cluster: clusterExtension,
   metrics: [failoverMetrics],
   start(ctx, core, apiOf) {
     const { cache, cephPools, config, engine, node, paths } = core;
@@ -50,7 +63,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       denyVolumeOnce: sending.denyVolumeOnce,
       sharesEngine: sending.sharesEngine,
       failovers: new FailoverRecords(core.ownState, cache),
-      bundles: new ReceivedBundles(paths.view(paths.standby)),
+      bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
       bootHold: new BootHold(paths.view),
       engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
       isSettled: (name) => takeovers.isSettled(name),
@@ -59,7 +72,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       reachesPool: (caller, pool) => cephPools.isReachable(caller, pool),
       prepareCephClient: (caller) => engine.cephImage.prepare(caller),
       etcdHosts: () =>
-        decodeAll(records.peer, cache.list(keys.peers)).flatMap((peer) =>
+        decodeAll(codecs.peer, cache.list(keys.peers)).flatMap((peer) =>
           peer.member === null ? [] : peer.node,
         ),
       freeMemoryBytes: freemem,

@@ -2,11 +2,11 @@
 import type { Ctx } from '../../context.js';
 import { SINGLE_CONTAINER } from '../../lib/container-labels.js';
 import { type FailoverRecord, failoverRecord } from './failover-record.js';
-import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { State, Transaction } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
+import { failoverKeys } from './keys.js';
 
 /** Returns the new record, null to delete it, or the one that it got to change nothing. It can be called several times. */
 export type RecordChange = (record: FailoverRecord | null) => FailoverRecord | null;
@@ -35,18 +35,18 @@ export class FailoverRecords {
 
   /** Skips damaged records. */
   all(): FailoverRecord[] {
-    return decodeAll(failoverRecord, this.#cache.list(keys.failovers));
+    return decodeAll(failoverRecord, this.#cache.list(failoverKeys.failovers));
   }
 
   /** Returns null if the record is missing or damaged. */
   get(name: string): FailoverRecord | null {
-    const entry = this.#cache.get(keys.failover(name));
+    const entry = this.#cache.get(failoverKeys.failover(name));
     return decodeAll(failoverRecord, entry ? [entry] : [])[0] ?? null;
   }
 
   /** Like `get`, but asks shared state. */
   async fetch(ctx: Ctx, name: string): Promise<FailoverRecord | null> {
-    return failoverRecord.decodeToReplace(await this.#cache.refresh(ctx, keys.failover(name)));
+    return failoverRecord.decodeToReplace(await this.#cache.refresh(ctx, failoverKeys.failover(name)));
   }
 
   /**
@@ -59,7 +59,7 @@ export class FailoverRecords {
     change: RecordChange,
     more: Transaction = { if: [], then: [] },
   ): Promise<FailoverRecord | null> {
-    const key = keys.failover(name);
+    const key = failoverKeys.failover(name);
     let triedRevision: number | undefined;
     for (;;) {
       const entry = await this.#cache.refresh(ctx, key);
@@ -86,7 +86,7 @@ export class FailoverRecords {
     this.#listeners.push(listener);
     this.#cache.onChange((changed) => {
       for (const key of changed)
-        if (key.startsWith(keys.failovers)) listener(key.slice(keys.failovers.length));
+        if (key.startsWith(failoverKeys.failovers)) listener(key.slice(failoverKeys.failovers.length));
     });
   }
 }

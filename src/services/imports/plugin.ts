@@ -1,11 +1,12 @@
 import type { ServicePlugin } from '../service.js';
-import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { importRoutes } from './admin-routes.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';
+import { IMPORTS_DIRECTORY } from './users.js';
 
 export const plugin: ServicePlugin<null> = {
-  start(ctx, core, apiOf) {
+  files: [IMPORTS_DIRECTORY],
+  start(ctx, core) {
     const imports = new Imports({
       node: core.node,
       records: core.records,
@@ -13,7 +14,7 @@ export const plugin: ServicePlugin<null> = {
       defaults: core.defaults,
       paths: core.paths,
       engine: core.engine,
-      populator: apiOf(snapshotsPlugin).populator,
+      populator: core.populator,
       pools: core.pools,
       trash: core.trash,
       directoriesOf: (operation) => new JobDirectories(core.jobs, operation),

@@ -29,6 +29,9 @@ import { inDependencyOrder, isRunning, saveContainer, withNewIds } from '../proj
 import type { ImportDeps } from './deps.js';
 import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
 
+/** Has a file for each import that has stopped containers, with their configuration. */
+export const IMPORTS_DIRECTORY = 'imports';
+
 type Deps = Pick<ImportDeps, 'engine' | 'paths'>;
 
 const savedShape = z.object({
@@ -162,7 +165,7 @@ export class ImportUsers {
   constructor(deps: Deps, plan: ImportPlan, operation: string) {
     this.#deps = deps;
     this.#plan = plan;
-    this.#file = path.join(deps.paths.imports, `${operation}.json`);
+    this.#file = path.join(deps.paths.state, IMPORTS_DIRECTORY, `${operation}.json`);
   }
 
   /**

@@ -3,9 +3,9 @@ import type { OwnEvents } from '../../docker/own-events.js';
 import type { Link } from '../../cluster/link/link.js';
 import type { Operations } from '../../operations/operations.js';
 import type { VolumeUsersDeps } from '../../operations/volume-users.js';
-import type { Summaries } from '../snapshots/summaries.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
+import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
 type OfVolumes =
   | 'node'
@@ -31,6 +31,6 @@ export interface MoveDeps
   readonly link: Link;
   readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;
-  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }

@@ -171,7 +171,7 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
  * if the data is missing, or if it keeps failing while the old host could take the volume back.
  */
 async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: Failures): Promise<void> {
-  const { failoverAfterMs, liveness, records, summaries, work } = deps;
+  const { failoverAfterMs, liveness, records, snapshotChanges, work } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
   await records.fetch(ctx, name);
@@ -184,7 +184,7 @@ async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: 
   failures.delete(move.id);
   if (volume === null || !isAt(activeReplica(volume), to))
     throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
-  if (!isInCutover(volume)) return summaries.refresh(ctx, volume);
+  if (!isInCutover(volume)) return snapshotChanges.note(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
   const isOverdue = performance.now() - since >= failoverAfterMs && !isUnavailable(liveness, from.node);
   if (isOverdue || hasCode(failure, 'not_found')) {

@@ -1,13 +1,12 @@
 import type { ServicePlugin } from '../service.js';
-import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { moveRoutes } from './admin-routes.js';
 import { startMoves } from './build.js';
 import { createDrains } from './drain.js';
 import type { Moves } from './moves.js';
 
 export const plugin: ServicePlugin<Moves> = {
-  start(ctx, core, apiOf) {
-    const moves = startMoves(ctx, { ...core, summaries: apiOf(snapshotsPlugin).summaries });
+  start(ctx, core) {
+    const moves = startMoves(ctx, core);
     const drains = createDrains({
       node: core.node,
       state: core.state,

@@ -1,3 +1,4 @@
+import path from 'node:path';
 import { EngineClient } from '../../cluster/docker-api/engine-client.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
@@ -24,14 +25,18 @@ export interface ProjectsApi {
   readonly sending: SendingDeps;
 }
 
+/** Has a directory for each Compose project, with the manifests of its snapshots. */
+const MANIFESTS_DIRECTORY = 'projects';
+
 export const plugin: ServicePlugin<ProjectsApi> = {
+  files: [MANIFESTS_DIRECTORY],
   start(ctx, core, apiOf) {
     const { config, paths } = core;
     const { rollbacks, snapshots } = apiOf(snapshotsPlugin);
     const deps: MoveDeps = {
       node: core.node,
       engine: core.engine,
-      files: new ManifestFiles(paths.view(paths.projects)),
+      files: new ManifestFiles(paths.view(path.join(paths.state, MANIFESTS_DIRECTORY))),
       records: core.records,
       liveness: core.liveness,
       operations: core.operations,

@@ -6,7 +6,6 @@ import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { Link } from '../../cluster/link/link.js';
 import type { OperationKind } from '../../operations/operation.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
-import type { CheckSchedule } from '../../volumes/requests/update.js';
 import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import { attemptPrivateSnapshot } from './attempt.js';
@@ -14,7 +13,6 @@ import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
-import { checkNewSchedule } from './schedule-limits.js';
 import { RETRY_PAUSES_MS, retryAttempts, snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveController } from './storing-host.js';
@@ -28,7 +26,6 @@ export interface BuiltSnapshots {
   readonly kind: OperationKind<SnapshotParameters>;
   readonly summaries: Summaries;
   readonly privateSnapshots: PrivateSnapshots;
-  readonly checkSchedule: CheckSchedule;
 }
 
 /** What snapshots get from the rest of the plugin. */
@@ -43,8 +40,9 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
   const summaries = new Summaries(parts);
   const kind = snapshotKind(parts, parts.retryPausesMs);
   summaries.follow(life);
+  parts.snapshotChanges.subscribe((ctx, volume) => summaries.refresh(ctx, volume));
   servePauses(life, parts.link, parts);
-  const read = serveController(life, parts.link, { ...parts, summaries });
+  const read = serveController(life, parts.link, parts);
   const service: SnapshotService = {
     estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
     checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
@@ -53,9 +51,7 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
   };
   const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
-  const checkSchedule: CheckSchedule = (ctx, volume, schedule) =>
-    checkNewSchedule(ctx, parts, volume, schedule);
-  return { service, kind, summaries, privateSnapshots: { take, read }, checkSchedule };
+  return { service, kind, summaries, privateSnapshots: { take, read } };
 }
 
 function takePrivate(ctx: Ctx, parts: SnapshotParts, request: PrivateRequest): Promise<PrivateSnapshot> {

@@ -27,8 +27,9 @@ import { activeReplica, poolOf, replicaOf } from '../../volumes/records/volume.j
 import { CLONE_OPERATION, splitOrigin } from '../../volumes/requests/cloning.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import { checkScheduleOfNewVolume } from './schedule-limits.js';
-import { missingSnapshotError, type SnapshotService } from './snapshot-service.js';
-import type { Summaries } from './summaries.js';
+import type { SnapshotService } from './snapshot-service.js';
+import { missingSnapshotError } from '../../volumes/volume-errors.js';
+import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
 /** What the copy of a clone works with. */
 export interface CloneDeps extends Pick<
@@ -38,7 +39,7 @@ export interface CloneDeps extends Pick<
   readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'get' | 'awaitEnd' | 'cancel'>;
   readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
-  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
@@ -194,7 +195,7 @@ async function findSource(
   const source = (await pools.of(origin.pool).snapshots.list(origin)).find((one) => one.name === name);
   if (source !== undefined) return source;
   const isGone = records.volume(originName)?.id !== origin.volumeId;
-  throw isGone ? originGoneError(volume) : missingSnapshotError({ volume: originName, name });
+  throw isGone ? originGoneError(volume) : missingSnapshotError(originName, name);
 }
 
 /** Convergence does the rest, as for any new volume, and retries it if it fails now. */
@@ -240,7 +241,7 @@ async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Cl
 }
 
 async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
-  const { operations, pools, records, snapshotSpace, summaries } = deps;
+  const { operations, pools, records, snapshotSpace, snapshotChanges } = deps;
   const { origin, snapshotOperation } = checkpointOf(clone);
   if (origin === undefined) return;
   if (snapshotOperation !== undefined) {
@@ -253,5 +254,5 @@ async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone):
   await pools.of(origin.pool).snapshots.delete(ctx, origin, temporaryName(clone));
   snapshotSpace.released(origin.pool);
   const volume = records.volumes().find(({ id }) => id === origin.volumeId);
-  if (volume !== undefined) await summaries.refresh(ctx, volume);
+  if (volume !== undefined) await snapshotChanges.note(ctx, volume);
 }

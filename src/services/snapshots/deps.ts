@@ -5,6 +5,7 @@ import type { Operations } from '../../operations/operations.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { SpaceReports } from '../../volumes/space/space-reports.js';
+import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
 type OfVolumes =
   | 'node'
@@ -24,5 +25,6 @@ export interface SnapshotDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly spaces: Pick<SpaceReports, 'of'>;
   readonly work: Pick<VolumeWork, 'locks'>;
   readonly operations: Pick<Operations, 'begin'>;
+  readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }

@@ -1,40 +1,32 @@
 import type { VolumeUsers } from '../../operations/volume-users.js';
-import type { CheckSchedule } from '../../volumes/requests/update.js';
 import type { ServicePlugin } from '../service.js';
 import { snapshotRoutes } from './admin-routes.js';
 import { buildSnapshots } from './build.js';
 import { snapshotMetrics } from './metrics.js';
-import type { Populator } from '../../operations/populating/populator.js';
 import type { PrivateSnapshots } from './private-snapshots.js';
 import type { Rollbacks } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
 import { startUndo } from './undo.js';
+import { volumeExtension } from './volume-extension.js';
 
 export interface SnapshotsApi {
   readonly snapshots: SnapshotService;
   readonly privateSnapshots: PrivateSnapshots;
   readonly rollbacks: Rollbacks;
   readonly summaries: Summaries;
-  readonly populator: Populator;
   readonly users: VolumeUsers;
-  readonly checkSchedule: CheckSchedule;
 }
 
 export const plugin: ServicePlugin<SnapshotsApi> = {
+  volumes: volumeExtension,
   metrics: [snapshotMetrics],
   start(ctx, core) {
-    const {
-      checkSchedule,
-      kind,
-      privateSnapshots,
-      service: snapshots,
-      summaries,
-    } = buildSnapshots(ctx, core);
-    const undo = startUndo(ctx, { ...core, service: core.volumes, snapshots, summaries });
-    const { populator, rollbacks, users } = undo;
+    const { kind, privateSnapshots, service: snapshots, summaries } = buildSnapshots(ctx, core);
+    const undo = startUndo(ctx, { ...core, replicas: core.rollbackReplicas, snapshots });
+    const { rollbacks, users } = undo;
     return {
-      api: { snapshots, privateSnapshots, rollbacks, summaries, populator, users, checkSchedule },
+      api: { snapshots, privateSnapshots, rollbacks, summaries, users },
       kinds: [kind, ...undo.kinds],
       routes: snapshotRoutes({ ctx, operations: core.operations, snapshots, rollbacks }),
       schedules: [undo.schedules],

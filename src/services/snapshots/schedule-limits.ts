@@ -9,9 +9,10 @@ import { AppError, hasCode } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { SnapshotDeps } from './deps.js';
 import { keyOf, runningController, runningUser } from './hosts.js';
 import { checkRoutineSpaceRoute, estimateRoute, flushRoute } from './routes.js';
+import type { ExtensionHost } from '../../volumes/extensions.js';
+import { snapshotFields } from './volume-fields.js';
 
 /** How long a scheduled snapshot may hold the writers of its volume. */
 export const MAX_HOLD_MS = 1000;
@@ -42,11 +43,11 @@ export function remedyForLongHold(volume: string, { copyBytes, isInstant }: Snap
  */
 export async function checkNewSchedule(
   ctx: Ctx,
-  deps: SnapshotDeps,
+  deps: ExtensionHost,
   volume: VolumeRecord,
   schedule: string,
 ): Promise<void> {
-  const present = parseSchedule(volume.snapshotSchedule);
+  const present = parseSchedule(snapshotFields.of(volume).snapshotSchedule);
   const wanted = [...(parseSchedule(schedule) ?? [])];
   if (volume.status !== 'ready' || wanted.every(([period, count]) => count <= (present?.get(period) ?? 0)))
     return;
@@ -68,7 +69,7 @@ export async function checkNewSchedule(
 }
 
 /** The pool does not see what is still in the cache of the file system. */
-async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promise<void> {
+async function flush(ctx: Ctx, deps: ExtensionHost, volume: VolumeRecord): Promise<void> {
   const user = runningUser(deps, volume);
   if (user !== undefined) await deps.link.request(ctx, user, flushRoute, keyOf(volume));
 }
@@ -82,7 +83,7 @@ export async function checkScheduleOfNewVolume(
   volume: VolumeRecord,
   dataBytes: number,
 ): Promise<void> {
-  if (volume.snapshotSchedule === '') return;
+  if (snapshotFields.of(volume).snapshotSchedule === '') return;
   const cost = await pool.estimateSnapshot(dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
   throw new AppError(
@@ -101,7 +102,8 @@ export async function checkScheduleOfMove(
   volume: VolumeRecord,
   dataBytes: number,
 ): Promise<void> {
-  if (volume.snapshotSchedule === '' || volume.snapshotSkip !== undefined) return;
+  const { snapshotSchedule, snapshotSkip } = snapshotFields.of(volume);
+  if (snapshotSchedule === '' || snapshotSkip !== undefined) return;
   const cost = await pool.estimateSnapshot(dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
   throw new AppError(

@@ -26,6 +26,7 @@ import { isControlledBy, isRestoring } from '../../volumes/records/volume.js';
 import { isBeingCopied } from '../../volumes/requests/cloning.js';
 import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
+import { snapshotFields, type SnapshotFields } from './volume-fields.js';
 
 /** What the schedules work with. */
 export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
@@ -56,14 +57,14 @@ export class SnapshotSchedules implements Schedule {
     if (!volume || !this.#isScheduled(volume)) return null;
     return {
       period: 'hourly',
-      settings: `${volume.id} ${volume.snapshotSchedule}`,
+      settings: `${volume.id} ${scheduleOf(volume)}`,
       run: (ctx) => this.#run(ctx, volume),
     };
   }
 
   #isScheduled(volume: VolumeRecord): boolean {
     return (
-      volume.snapshotSchedule !== '' &&
+      scheduleOf(volume) !== '' &&
       volume.status === 'ready' &&
       !isRestoring(volume) &&
       isControlledBy(volume, this.#deps.node)
@@ -73,7 +74,7 @@ export class SnapshotSchedules implements Schedule {
   async #run(ctx: Ctx, volume: VolumeRecord): Promise<Outcome> {
     try {
       if (await this.#hasOperation(ctx, volume)) return 'postponed';
-      return await this.#follow(ctx, volume, parseSchedule(volume.snapshotSchedule) ?? new Map());
+      return await this.#follow(ctx, volume, parseSchedule(scheduleOf(volume)) ?? new Map());
     } catch (err) {
       ctx.log.debug({ volume: volume.name, err }, 'cannot follow the schedule of the volume now: retrying');
       return 'postponed';
@@ -127,17 +128,17 @@ export class SnapshotSchedules implements Schedule {
   async #recordSkip(
     ctx: Ctx,
     volume: VolumeRecord,
-    snapshotSkip: VolumeRecord['snapshotSkip'],
+    snapshotSkip: SnapshotFields['snapshotSkip'],
   ): Promise<void> {
     const { events, records } = this.#deps;
-    if (snapshotSkip === undefined && volume.snapshotSkip === undefined) return;
+    if (snapshotSkip === undefined && snapshotFields.of(volume).snapshotSkip === undefined) return;
     if (snapshotSkip !== undefined) {
       const { reason } = snapshotSkip;
       ctx.log.warn({ volume: volume.name, reason }, 'skipped a scheduled snapshot');
       events.note({ type: 'snapshot', action: 'skip', actorId: volume.name, attributes: { reason } });
     }
     await records.change(ctx, volume, (now) =>
-      now.snapshotSchedule === '' ? now : { ...now, snapshotSkip },
+      scheduleOf(now) === '' ? now : snapshotFields.with(now, { snapshotSkip }),
     );
   }
 
@@ -145,7 +146,7 @@ export class SnapshotSchedules implements Schedule {
   async #deleteExpired(ctx: Ctx, { id, name }: VolumeRecord): Promise<void> {
     const { records, snapshots } = this.#deps;
     const volume = await records.fetch(ctx, name);
-    const schedule = volume?.id === id ? parseSchedule(volume.snapshotSchedule) : null;
+    const schedule = volume?.id === id ? parseSchedule(scheduleOf(volume)) : null;
     if (schedule === null) return;
     const origins = new Set(
       records
@@ -163,4 +164,8 @@ export class SnapshotSchedules implements Schedule {
   async #scheduled(ctx: Ctx, name: string): Promise<Snapshot[]> {
     return (await this.#deps.snapshots.list(ctx, name)).filter(({ kind }) => kind === 'schedule');
   }
+}
+
+function scheduleOf(volume: VolumeRecord): string {
+  return snapshotFields.of(volume).snapshotSchedule;
 }

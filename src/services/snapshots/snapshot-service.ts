@@ -51,12 +51,6 @@ export interface SnapshotRequest {
   readonly maxHoldMs?: number | undefined;
 }
 
-/** Says that a volume has no snapshot of this name. */
-export function missingSnapshotError({ volume, name }: SnapshotReference): AppError {
-  const text = `volume ${volume} has no snapshot ${name}: "docker openebs snapshot ls ${volume}" lists its snapshots`;
-  return new AppError('not_found', text);
-}
-
 /**
  * Checks that a user's deletion of a snapshot breaks no project snapshot.
  * @param snapshots those of the volume

@@ -32,17 +32,11 @@ import {
   type Shortage,
 } from './routes.js';
 import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
-import { missingSnapshotError } from './snapshot-service.js';
-import type { Summaries } from './summaries.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-
-/** What the controller works with. */
-export interface StoringDeps extends SnapshotDeps {
-  readonly summaries: Pick<Summaries, 'refresh'>;
-}
+import { missingSnapshotError } from '../../volumes/volume-errors.js';
 
 /** Serves the routes of the controller, and returns the access to the private copies on this host. */
-export function serveController(life: Ctx, link: LinkRoutes, deps: StoringDeps): PrivateSnapshots['read'] {
+export function serveController(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): PrivateSnapshots['read'] {
   const captures = new Captures(life, deps);
   const nothing = () => undefined;
   link.serveRequest(life, estimateRoute, async (ctx, { input }) => {
@@ -73,7 +67,7 @@ export function serveController(life: Ctx, link: LinkRoutes, deps: StoringDeps):
 /** Keeps each reservation to the end, because the volumes may be in one pool. */
 async function findShortage(
   ctx: Ctx,
-  deps: StoringDeps,
+  deps: SnapshotDeps,
   volumes: readonly VolumeKey[],
 ): Promise<Shortage | null> {
   const rooms: Room[] = [];
@@ -93,22 +87,22 @@ async function findShortage(
 
 async function deleteSnapshot(
   ctx: Ctx,
-  deps: StoringDeps,
+  deps: SnapshotDeps,
   { name, operation, volume: key }: Deletion,
 ): Promise<void> {
-  const { events, pools, snapshotSpace, summaries } = deps;
+  const { events, pools, snapshotSpace, snapshotChanges } = deps;
   const volume = await findVolume(ctx, deps, key);
   const replica = replicaOf(volume);
   const { snapshots } = pools.of(replica.pool);
   const found = (await snapshots.list(replica)).find((snapshot) => snapshot.name === name);
   if (operation !== undefined && found?.operation !== operation) return;
-  if (!found) throw missingSnapshotError({ volume: volume.name, name });
+  if (!found) throw missingSnapshotError(volume.name, name);
   await snapshots.delete(ctx, replica, name);
   await failPoint('after snapshot delete');
   snapshotSpace.released(replica.pool);
   const attributes = { kind: found.kind };
   events.note({ type: 'snapshot', action: 'destroy', actorId: `${volume.name}@${name}`, attributes });
-  await summaries.refresh(ctx, volume);
+  await snapshotChanges.note(ctx, volume);
 }
 
 /** A capture, from the reservation of its space to its commit, or to the end of its private copy. */
@@ -129,11 +123,11 @@ interface Capture {
 /** The captures of this host. One that is not renewed is discarded, so the host that has asked for it may die. */
 class Captures {
   readonly #life: Ctx;
-  readonly #deps: StoringDeps;
+  readonly #deps: SnapshotDeps;
   /** By `idOf`. */
   readonly #captures = new Map<string, Capture>();
 
-  constructor(life: Ctx, deps: StoringDeps) {
+  constructor(life: Ctx, deps: SnapshotDeps) {
     this.#life = life;
     this.#deps = deps;
   }
@@ -179,7 +173,7 @@ class Captures {
 
   /** The capture stays until `discard`, so that a renewal that is on its way does not fail. */
   commit(caller: Ctx, { heldMs, label, ...key }: Commit): Promise<void> {
-    const { events, pools, summaries } = this.#deps;
+    const { events, pools, snapshotChanges } = this.#deps;
     return this.#work(caller, key, async (ctx, { room, volume }) => {
       await room.confirm(ctx);
       await failPoint('before snapshot commit');
@@ -192,7 +186,7 @@ class Captures {
         actorId: `${volume.name}@${label.name}`,
         attributes,
       });
-      await summaries.refresh(ctx, volume);
+      await snapshotChanges.note(ctx, volume);
     });
   }
 

@@ -4,9 +4,10 @@ import type { Ctx } from '../../context.js';
 import { dataBytesOf, type Snapshot } from '../../dataplane/pools/snapshots.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sharpDrops } from '../../lib/sharp-drops.js';
-import type { SnapshotSummary, VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isControlledBy, isShared, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
+import { snapshotFields, type SnapshotFields, type SnapshotSummary } from './volume-fields.js';
 
 type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'pools'>;
 
@@ -51,8 +52,8 @@ export class Summaries {
   }
 
   /** Returns the summaries and the skips of the volumes that this host controls, by their names. */
-  all(): Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>> {
-    return Object.fromEntries(this.#ownVolumes().map((volume) => [volume.name, volume]));
+  all(): Record<string, SnapshotFields> {
+    return Object.fromEntries(this.#ownVolumes().map((volume) => [volume.name, snapshotFields.of(volume)]));
   }
 
   #ownVolumes(): VolumeRecord[] {
@@ -76,8 +77,9 @@ export class Summaries {
     }
   }
 
-  #isUpToDate({ id, snapshots }: VolumeRecord): boolean {
-    return this.#known.has(id) && isDeepStrictEqual(this.#known.get(id), snapshots);
+  #isUpToDate(volume: VolumeRecord): boolean {
+    const { id } = volume;
+    return this.#known.has(id) && isDeepStrictEqual(this.#known.get(id), snapshotFields.of(volume).snapshots);
   }
 
   #update(ctx: Ctx, volume: VolumeRecord, hasChanged: boolean): Promise<void> {
@@ -89,7 +91,7 @@ export class Summaries {
         this.#known.set(id, summaryOf(await poolOf(pools, volume).snapshots.list(replicaOf(volume))));
       const snapshots = this.#known.get(id);
       if (!this.#isUpToDate(records.volume(name) ?? volume))
-        await records.change(ctx, volume, (now) => ({ ...now, snapshots }));
+        await records.change(ctx, volume, (now) => snapshotFields.with(now, { snapshots }));
     });
   }
 }

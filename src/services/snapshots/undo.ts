@@ -1,4 +1,4 @@
-/** Puts the parts together that build on snapshots: rollbacks, clones, the populator and schedules. */
+/** Puts the parts together that build on snapshots: rollbacks, clones and schedules. */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Link } from '../../cluster/link/link.js';
@@ -8,25 +8,21 @@ import { StoppedContainers, type StoppedContainersDeps } from '../../operations/
 import { serveVolumeUsers, VolumeUsers, type VolumeUsersDeps } from '../../operations/volume-users.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import { type CloneDeps, cloneKind } from './clone.js';
-import type { Populator } from '../../operations/populating/populator.js';
-import { type PopulatorDeps, HostPopulator } from '../../operations/populating/host-populator.js';
-import { RollbackReplicas, type RollbackReplicasDeps } from '../../operations/rollback-replicas.js';
+import type { RollbackReplicas } from '../../operations/rollback-replicas.js';
 import { beginRollback, rollbackKind } from './rollback.js';
 import type { Rollbacks } from './rollbacks.js';
 import { SnapshotSchedules } from './schedules.js';
 import type { SnapshotService } from './snapshot-service.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
 
 /** What these parts get from the rest of the plugin. */
 export interface UndoParts
-  extends
-    CloneDeps,
-    RollbackReplicasDeps,
-    VolumeUsersDeps,
-    Omit<PopulatorDeps, 'replicas' | 'work' | 'operations'>,
-    Pick<StoppedContainersDeps, 'engine' | 'retryMs'> {
+  extends CloneDeps, VolumeUsersDeps, Pick<StoppedContainersDeps, 'engine' | 'retryMs'> {
   readonly link: Link;
   readonly work: VolumeWork;
   readonly operations: Operations;
+  readonly paths: HostPaths;
+  readonly replicas: RollbackReplicas;
   readonly snapshots: SnapshotService;
 }
 
@@ -34,7 +30,6 @@ export interface UndoParts
 export interface Undo {
   readonly rollbacks: Rollbacks;
   readonly schedules: SnapshotSchedules;
-  readonly populator: Populator;
   readonly users: VolumeUsers;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
@@ -47,14 +42,12 @@ export function startUndo(life: Ctx, parts: UndoParts): Undo {
   const stopped = new StoppedContainers(life, { ...parts, file });
   serveVolumeUsers(life, link, engine, stopped);
   void stopped.run();
-  const replicas = new RollbackReplicas(parts);
-  replicas.serve(life, link);
+  parts.replicas.serve(life, link);
   const schedules = new SnapshotSchedules(parts);
-  const rollingBack = { ...parts, replicas, users: new VolumeUsers(parts) };
+  const rollingBack = { ...parts, users: new VolumeUsers(parts) };
   return {
     rollbacks: { begin: (ctx, request) => beginRollback(ctx, rollingBack, request) },
     schedules,
-    populator: new HostPopulator(rollingBack),
     users: rollingBack.users,
     kinds: [rollbackKind(rollingBack), cloneKind(parts)],
   };

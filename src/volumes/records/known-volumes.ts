@@ -4,7 +4,6 @@ import type { Codec } from '../../cluster/state/codec.js';
 import {
   records,
   type AttachmentRecord,
-  type BackupDefaultRecord,
   type NodeRecord,
   type NodeSettingsRecord,
   type ReplicaRecord,
@@ -28,7 +27,8 @@ export function nodeSettingsOf(cache: Pick<RecordCache, 'get'>, node: string): N
 
 /** Answers questions about volumes and hosts from memory. */
 export class KnownVolumes {
-  protected readonly cache: RecordCache;
+  /** For the records of services. */
+  readonly cache: RecordCache;
 
   constructor(cache: RecordCache) {
     this.cache = cache;
@@ -180,16 +180,6 @@ export class KnownVolumes {
   /** The cluster's default placement options, for volumes without their own; empty: none. */
   defaultPlacement(): string {
     return this.#read(records.placement, keys.placement)?.options ?? '';
-  }
-
-  /** The cluster's default for the backup options; null if no user has set one. */
-  backupDefault(): BackupDefaultRecord | null {
-    return this.#readIfValid(records.backupDefault, keys.backupDefault);
-  }
-
-  /** Names of the repositories for backups. */
-  repositoryNames(): string[] {
-    return this.cache.list(keys.repositories).map(({ key }) => key.slice(keys.repositories.length));
   }
 
   /** Ids of all nodes in the cluster. */

@@ -7,7 +7,12 @@ import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
 import { quote } from '../../lib/text.js';
-import type { AttachmentRecord, VolumeRecord, ReplicaRecord } from '../../cluster/state/records.js';
+import {
+  type AttachmentRecord,
+  type VolumeRecord,
+  type ReplicaRecord,
+  coreVolumeFields,
+} from '../../cluster/state/records.js';
 import type { VolumeSpec } from '../../config/volume-options/options.js';
 
 /** The engine validates names only for its own `local` driver: names like `../x` and `a b` reach this code. */
@@ -188,17 +193,15 @@ export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): numbe
 }
 
 /**
- * True if two records of a volume differ, but only in the summaries of its snapshots and backups, or in a reservation that holds
- * nothing. No plan reads these, and a check of the volume would keep its lock from the snapshot that has changed them.
+ * True if two records of a volume differ, but only in the fields of services, or in a reservation that holds
+ * nothing. No plan reads these, and a check of the volume would keep its lock from the operation that has
+ * changed them.
  */
 export function isBookkeeping(before: VolumeRecord, now: VolumeRecord): boolean {
-  const bookOf = ({ reservation, snapshots, backups }: VolumeRecord) => [reservation, snapshots, backups];
-  const restOf = (volume: VolumeRecord) => ({
-    ...volume,
-    nonce: undefined,
-    snapshots: undefined,
-    backups: undefined,
-    reservation: volume.reservation?.hold === 'none' ? undefined : volume.reservation,
-  });
-  return !isDeepStrictEqual(bookOf(before), bookOf(now)) && isDeepStrictEqual(restOf(before), restOf(now));
+  const plannedOf = (volume: VolumeRecord) =>
+    coreVolumeFields.map((field) =>
+      field === 'reservation' && volume.reservation?.hold === 'none' ? undefined : volume[field],
+    );
+  const differ = !isDeepStrictEqual({ ...before, nonce: undefined }, { ...now, nonce: undefined });
+  return differ && isDeepStrictEqual(plannedOf(before), plannedOf(now));
 }

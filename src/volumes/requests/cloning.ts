@@ -20,7 +20,6 @@ import { isUnavailable } from '../records/liveness.js';
 import type { VolumeKey } from '../records/volume-records.js';
 import { controllerOf, isShared, optionsOf, storingNode } from '../records/volume.js';
 import { drainedNodeError } from '../volume-errors.js';
-import { checkRepositoryOption } from '../../services/backups/backup-plan.js';
 
 /** The name of the kind of operation. Its parameters are the `VolumeKey` of the clone. */
 export const CLONE_OPERATION = 'clone';
@@ -32,7 +31,7 @@ export interface CloneOrigin {
   readonly snapshot: string | undefined;
 }
 
-type Deps = Pick<VolumeDeps, 'pools' | 'liveness' | 'node' | 'records'>;
+type Deps = Pick<VolumeDeps, 'extensions' | 'link' | 'pools' | 'liveness' | 'node' | 'records'>;
 
 const POLL_MS = 25;
 
@@ -53,12 +52,14 @@ export async function readNewClone(
   options: Readonly<Record<string, string>>,
 ): Promise<NewVolume> {
   const joined = joinConditions(options);
-  const model =
-    (await deps.records.fetch(ctx, name)) ??
-    (await requireOrigin(ctx, deps, parseOrigin(joined['from'] ?? '')));
-  const spec = parseCloneOptions(joined, { ...optionsOf(model), sizeBytes: model.wantedBytes });
-  if (spec.backupRepository !== model.backupRepository)
-    checkRepositoryOption(deps.records, spec.backupRepository);
+  const existing = await deps.records.fetch(ctx, name);
+  const model = existing ?? (await requireOrigin(ctx, deps, parseOrigin(joined['from'] ?? '')));
+  const spec = parseCloneOptions(
+    joined,
+    { ...optionsOf(model), sizeBytes: model.wantedBytes },
+    deps.extensions.options,
+  );
+  if (existing === null) deps.extensions.checkOptions(deps, spec);
   return { name, spec, placement: parsePlacement(joined, []), isShared: !deps.pools.of(spec.pool).hasHost };
 }
 
@@ -91,11 +92,11 @@ async function requireOrigin(ctx: Ctx, { records }: Deps, from: string): Promise
 }
 
 function describeMismatch(
-  { records }: Deps,
+  { extensions, records }: Deps,
   origin: VolumeRecord,
   { spec, placement }: NewVolume,
 ): string | undefined {
-  const difference = describeCloneDifference(optionsOf(origin), spec);
+  const difference = describeCloneDifference(optionsOf(origin), spec, extensions.options);
   if (difference !== undefined) return `its ${difference}. Leave that option out`;
   if (spec.sizeBytes < optionsOf(origin).sizeBytes)
     return `that has ${formatSize(optionsOf(origin).sizeBytes)}, and a clone cannot be smaller. Leave the option size out`;

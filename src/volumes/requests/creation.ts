@@ -31,6 +31,7 @@ import {
 import { rejectIfDuplicateNode, takenNameError } from '../volume-errors.js';
 import { asCloneOf, checkOrigin, newCloneOperation, waitUntilCopied } from './cloning.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
+import type { ServiceOptions } from '../../config/volume-options/volume-option.js';
 
 /** How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as unavailable. */
 const HOST_MS = 25_000;
@@ -95,28 +96,36 @@ async function begin(
 ): Promise<PendingCreate | null> {
   const { records } = deps;
   const existing = await findExisting(ctx, deps, request.name);
-  if (existing) rejectIfDifferent(existing, request);
+  if (existing) rejectIfDifferent(deps, existing, request);
   if (!existing && !(await insertRecords(ctx, deps, request, failed))) return null;
   const volume = records.volume(request.name) ?? (await records.fetch(ctx, request.name));
   return volume && { volume, host: controllerOf(volume) ?? deps.node, isNew: existing === null };
 }
 
-function rejectIfDifferent(existing: VolumeRecord, { name, spec, populating }: NewVolume): void {
+function rejectIfDifferent(
+  { extensions }: VolumeDeps,
+  existing: VolumeRecord,
+  { name, spec, populating }: NewVolume,
+): void {
   if (populating !== undefined) {
     if (existing.populating?.operation === populating.mark.operation) return;
     throw takenNameError(name);
   }
-  const difference = differenceTo(existing, spec);
+  const difference = differenceTo(existing, spec, extensions.options);
   if (difference)
     throw new AppError('conflict', `volume ${name} already exists with other options: ${difference}`);
 }
 
 /** A volume that has grown or was updated still matches the options with which it was created, for example in a Compose file. */
-function differenceTo(existing: VolumeRecord, spec: VolumeSpec): string | undefined {
+function differenceTo(
+  existing: VolumeRecord,
+  spec: VolumeSpec,
+  ofServices: ServiceOptions,
+): string | undefined {
   const { wantedBytes } = existing;
   const hasGrown = existing.hasGrown === true || mustReplicaGrow(existing);
   const sizeBytes = hasGrown ? Math.min(wantedBytes, spec.sizeBytes) : wantedBytes;
-  return describeDifference({ ...optionsOf(existing), sizeBytes }, spec, existing.updated);
+  return describeDifference({ ...optionsOf(existing), sizeBytes }, spec, existing.updated, ofServices);
 }
 
 /**

@@ -162,7 +162,7 @@ export class LocalVolumeService implements VolumeService {
   }
 
   #rejectIfUnusable(name: string): void {
-    this.#deps.rejectIfFailedOver?.(name);
+    this.#deps.extensions.checkMount(this.#deps, name);
     const populating = this.#deps.records.volume(name)?.populating;
     if (populating !== undefined) throw incompleteVolumeError(name, populating, 'unavailable');
   }

@@ -1,8 +1,6 @@
 /** The contract between Docker's driver protocol (volumes/driver/) and the volumes. */
 import type { Ctx } from '../../context.js';
-import type { SnapshotSummary } from '../../cluster/state/records.js';
 import type { VolumeOptions } from '../../config/volume-options/options.js';
-import type { BackupProblem } from '../../services/backups/backup-health.js';
 
 /**
  * The volume operations behind Docker's driver protocol. All errors are AppErrors: a Docker user reads them as `create db:
@@ -58,7 +56,7 @@ export type VolumeState =
   | 'removing'
   | 'unreadable';
 
-/** If the volume's record is unreadable, only state and error are set. Of the options, only those with `isInspected`. */
+/** If the volume's record is unreadable, only state and error are set. Of the options, only those with `isInspected`. Services add fields (volumes/extensions.ts). */
 export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly id?: string;
   readonly state?: VolumeState;
@@ -66,10 +64,6 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly size?: string;
   /** What a resize still waits for, or why it has failed; missing: nothing. */
   readonly resize?: string;
-  /** When and why its schedule has taken no snapshot; missing: it has taken the last one that was due. */
-  readonly skippedSnapshot?: string;
-  /** Scheduled snapshots that do not expire, because the files have shrunk sharply after them; missing: none. */
-  readonly snapshotDrops?: NonNullable<SnapshotSummary['drops']>;
   /** Why a clone has no data yet; missing: it has, or the volume is no clone. */
   readonly clone?: string;
   /** Why its files are incomplete, during a restore or an import; missing: they are complete. */
@@ -100,20 +94,6 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly files?: number;
   /** Number of files that can still be created. */
   readonly freeFiles?: number;
-  /** Number of its snapshots. This and the next two are missing if it has none. */
-  readonly snapshots?: number;
-  /** Name of the snapshot that was taken last. */
-  readonly lastSnapshot?: string;
-  /** RFC 3339. */
-  readonly lastSnapshotAt?: string;
-  /** The moment whose data its last backup has, RFC 3339; missing: it has none. */
-  readonly lastBackupAt?: string;
-  /** Name of the repository that has this backup. */
-  readonly lastBackupIn?: string;
-  /** When a backup was last restored and compared, RFC 3339; missing: never. */
-  readonly backupVerifiedAt?: string;
-  /** Backups and verifications that have failed or are overdue; missing: none. */
-  readonly backupProblems?: readonly BackupProblem[];
   /** The volume's problems on all hosts, then those that concern only this host; empty: none. */
   readonly error?: string;
   /** How to restore a deleted volume that had the same name; missing: there is none. */

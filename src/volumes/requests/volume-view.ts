@@ -10,7 +10,6 @@ import type {
   VolumeRecord,
 } from '../../cluster/state/records.js';
 import { inspectedOptions } from '../../config/volume-options/options.js';
-import { backupHealthOf } from '../../services/backups/backup-health.js';
 import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { DeletedVolume } from '../records/trash-records.js';
@@ -66,11 +65,10 @@ export function viewVolume(
       id,
       state: damage !== null && state === 'ready' ? 'unhealthy' : state,
       size: formatSize(options.sizeBytes),
-      ...inspectedOptions(options),
+      ...inspectedOptions(options, deps.extensions.options),
       ...growthOf(volume),
       ...cloningOf(volume),
       ...populatingOf(volume),
-      ...skipOf(volume),
       ...placeOf(volume, target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo,
@@ -79,8 +77,7 @@ export function viewVolume(
       access: deps.converger.using.accessOf(id),
       mountsHere,
       ...spaceOf(volume, space),
-      ...snapshotsOf(volume),
-      ...backupsOf(deps, volume),
+      ...deps.extensions.status(deps, volume),
       error: errors.filter((error) => error !== null).join('. Also, '),
       ...restorableOf(name, deleted),
       repaired: deps.repairs.of(name),
@@ -98,31 +95,6 @@ function growthOf(volume: VolumeRecord): Pick<VolumeStatus, 'resize'> {
   return resize === null ? {} : { resize };
 }
 
-function snapshotsOf({
-  snapshots,
-}: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt' | 'snapshotDrops'> {
-  if (snapshots === undefined) return {};
-  const { count, drops, newest, newestAt } = snapshots;
-  return {
-    snapshots: count,
-    lastSnapshot: newest,
-    lastSnapshotAt: newestAt,
-    ...(drops && { snapshotDrops: drops }),
-  };
-}
-
-function backupsOf(
-  { records }: ServiceDeps,
-  volume: VolumeRecord,
-): Pick<VolumeStatus, 'lastBackupAt' | 'lastBackupIn' | 'backupVerifiedAt' | 'backupProblems'> {
-  const { last, verifiedAt, problems } = backupHealthOf(records, volume);
-  return {
-    ...(last && { lastBackupAt: last.at, lastBackupIn: last.repository }),
-    ...(verifiedAt !== undefined && { backupVerifiedAt: verifiedAt }),
-    ...(problems.length > 0 && { backupProblems: problems }),
-  };
-}
-
 function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {
   const clone = describeCloning(volume);
   return clone === null ? {} : { clone };
@@ -130,10 +102,6 @@ function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {
 
 function populatingOf({ name, populating }: VolumeRecord): Pick<VolumeStatus, 'populating'> {
   return populating === undefined ? {} : { populating: describePopulating(name, populating) };
-}
-
-function skipOf({ snapshotSkip: skip }: VolumeRecord): Pick<VolumeStatus, 'skippedSnapshot'> {
-  return skip === undefined ? {} : { skippedSnapshot: `at ${skip.at}: ${skip.reason}` };
 }
 
 function placeOf(
@@ -150,14 +118,19 @@ function placeOf(
 interface RelatedRecords {
   readonly target: TargetRecord | null;
   readonly attachment: AttachmentRecord | null;
-  /** Why they cannot be read; null if they can. */
+  /** Why they, or the fields of a service, cannot be read; null if they can. */
   readonly damage: string | null;
 }
 
 /** Reports a damaged record as the volume's problem, so that the other volumes can still be listed. */
-function readRelated({ records }: ServiceDeps, { id }: VolumeRecord): RelatedRecords {
+function readRelated({ extensions, records }: ServiceDeps, volume: VolumeRecord): RelatedRecords {
+  const { id } = volume;
   try {
-    return { target: records.target(id), attachment: records.attachment(id), damage: null };
+    return {
+      target: records.target(id),
+      attachment: records.attachment(id),
+      damage: extensions.damageOf(volume),
+    };
   } catch (reason) {
     return { target: null, attachment: null, damage: AppError.from(reason).message };
   }

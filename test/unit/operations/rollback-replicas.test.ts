@@ -8,6 +8,7 @@ import { ignore, labelOf } from '../../contract/snapshots-contract.js';
 import { BareHost, DB, ID, SHARED_POOL, volumeIs } from '../../fakes/bare-host.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
+import { SnapshotChanges } from '../../../src/volumes/snapshot-changes.js';
 
 const rollback = { operation: 'back', volume: 'db', snapshot: 'good', keepAs: 'kept' };
 const reservation: Reservation = { operation: 'back', kind: 'rollback', node: 'one', hold: 'exclusive' };
@@ -24,8 +25,11 @@ beforeEach(async () => {
   await snapshots.commit(ctx, replicaOf(DB), labelOf('good'));
   host.world.contents.set(ID, 'live');
   await host.write(volumeIs({ reservation }));
-  const summaries = { refresh: () => Promise.resolve() };
-  replicas = new RollbackReplicas({ ...host.deps, summaries, events: new OwnEvents() });
+  replicas = new RollbackReplicas({
+    ...host.deps,
+    snapshotChanges: new SnapshotChanges(),
+    events: new OwnEvents(),
+  });
 });
 
 const content = () => host.world.contents.get(ID);

@@ -13,6 +13,7 @@ import type { State } from '../../../src/cluster/state/state.js';
 import { buildVolumes, type VolumesParts } from '../../../src/volumes/build.js';
 import { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
+import { VolumeExtensions } from '../../../src/volumes/extensions.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -53,6 +54,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     engine: { answers: () => Promise.resolve(true) },
     image: { reference: 'image' },
     link: { serveRequest: () => undefined, serveTunnel: () => undefined },
+    extensions: new VolumeExtensions([]),
     cache,
     records: new VolumeRecords(state, cache),
     // To create a volume takes no other part. A missing one would throw.

@@ -16,6 +16,8 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { MakingDeps } from './deps.js';
 import { findProject, type FoundProject } from './projects.js';
 import { type BackupCheckpoint, type BackupParameters, backupParameters, parseCheckpoint } from './run.js';
+import { knownDefault } from '../records.js';
+import { withSummary } from '../volume-fields.js';
 
 /** Names what to back up. */
 export interface BackupSubject {
@@ -113,10 +115,9 @@ export class BackupService {
    */
   async release(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
     const volume = await findVolume(ctx, this.#deps, { name });
-    await this.#deps.records.change(ctx, volume, (now) => ({
-      ...now,
-      backups: withReleasedDrops(now.backups, isForGood),
-    }));
+    await this.#deps.records.change(ctx, volume, (now) =>
+      withSummary(now, (summary) => withReleasedDrops(summary, isForGood)),
+    );
   }
 
   async #findRunning(
@@ -173,10 +174,7 @@ export class BackupService {
     const { records, repositories } = this.#deps;
     const names = new Set<string>();
     for (const name of volumes) {
-      const { repository } = backupPlanOf(
-        await findVolume(ctx, this.#deps, { name }),
-        records.backupDefault(),
-      );
+      const { repository } = backupPlanOf(await findVolume(ctx, this.#deps, { name }), knownDefault(records));
       names.add((await repositories.get(ctx, request.repository ?? repository)).name);
     }
     const [only = '', ...more] = names;

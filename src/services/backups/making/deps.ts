@@ -19,7 +19,7 @@ import type { Notifications } from '../../../cluster/notifications/notifications
 /** The parts of this host. */
 export interface MakingDeps extends Pick<
   VolumeDeps,
-  'node' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'pools'
+  'node' | 'extensions' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'pools'
 > {
   readonly state: Pick<State, 'get' | 'transact'>;
   readonly link: Link;

@@ -3,8 +3,6 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import { keys } from '../../../cluster/state/keys.js';
-import { records as codecs } from '../../../cluster/state/records.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { releasedUpTo } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
@@ -14,6 +12,8 @@ import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
 import { dropsOf, dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
 import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
+import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
+import { backupFields, summaryOf } from '../volume-fields.js';
 
 type Running = RunningOperation<BackupParameters>;
 
@@ -71,7 +71,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
   for (const volume of running.volumes)
     await deps.records
-      .change(ctx, volume, (record) => ({ ...record, scheduledBackup }))
+      .change(ctx, volume, (record) => backupFields.with(record, { scheduledBackup }))
       .catch((reason: unknown) => {
         if (!hasCode(reason, 'not_found')) throw reason;
       });
@@ -108,7 +108,7 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
   const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
   // Only a verification finds changed bytes, which new backups can share with the one that has failed it.
-  const unverified = volumes.filter(({ volume }) => volume.backups?.verifyFailure !== undefined);
+  const unverified = volumes.filter(({ volume }) => summaryOf(volume).verifyFailure !== undefined);
   await run.note(
     ctx,
     unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
@@ -130,7 +130,7 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
   await restic.prune(ctx, repository).catch(async (reason: unknown) => {
     // Otherwise the next runs would skip the prune, and take that for a success.
     if (!hasProblem(reason, 'append-only'))
-      await deps.state.transact(ctx, { if: [], then: [{ delete: keys.prune(repository.id) }] });
+      await deps.state.transact(ctx, { if: [], then: [{ delete: backupKeys.prune(repository.id) }] });
     throw reason;
   });
   return true;
@@ -147,15 +147,15 @@ async function scheduledVolumes(
   running: Running,
   repository: Repository,
 ): Promise<ScheduledVolume[]> {
-  const entry = await state.get(ctx, keys.backupDefault);
-  const defaults = entry && codecs.backupDefault.decode(entry.key, entry.value);
+  const entry = await state.get(ctx, backupKeys.backupDefault);
+  const defaults = entry && backupDefaultRecord.decode(entry.key, entry.value);
   const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
   return found.flatMap((volume, index) =>
     volume && volume.id === running.volumes[index]?.id
       ? {
           volume,
           schedule: backupPlanOf(volume, defaults).schedule,
-          releasedUpTo: releasedUpTo(volume.backups, repository.id),
+          releasedUpTo: releasedUpTo(summaryOf(volume), repository.id),
         }
       : [],
   );
@@ -163,11 +163,11 @@ async function scheduledVolumes(
 
 /** All backups wait for a prune, so the cluster begins only one a day. */
 async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
-  const [key, now] = [keys.prune(repository.id), new Date()];
+  const [key, now] = [backupKeys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
-  const last = entry && new Date(codecs.prune.decode(key, entry.value).at);
+  const last = entry && new Date(pruneRecord.decode(key, entry.value).at);
   if (last && periodNumber('daily', last) === periodNumber('daily', now)) return false;
-  const value = codecs.prune.encode({ schema: 1, at: now.toISOString() });
+  const value = pruneRecord.encode({ schema: 1, at: now.toISOString() });
   return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
 }
 

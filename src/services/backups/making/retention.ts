@@ -21,6 +21,7 @@ import {
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
 import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
+import { summaryOf } from '../volume-fields.js';
 
 /** A volume with its schedule. */
 export interface ScheduledVolume {
@@ -72,9 +73,9 @@ export function dueBackup(
 }
 
 /** A run can save a volume and still fail, for example without its dump. Its retry must make a new backup. */
-function isAfterLastSuccess({ id, time }: Backup, { backups }: VolumeRecord): boolean {
-  if (backups?.failure === undefined) return false;
-  const { last } = backups;
+function isAfterLastSuccess({ id, time }: Backup, volume: VolumeRecord): boolean {
+  const { failure, last } = summaryOf(volume);
+  if (failure === undefined) return false;
   return last === undefined || (id !== last.id && Date.parse(time) > Date.parse(last.at));
 }
 

@@ -25,6 +25,8 @@ import type { Repository } from '../restic/restic.js';
 import type { MakingDeps } from './deps.js';
 import { projectOfVolume } from './projects.js';
 import { type BackupParameters, isComplete } from './run.js';
+import { knownDefault } from '../records.js';
+import { backupFields } from '../volume-fields.js';
 
 /** Asks the host that uses a volume to begin its backup. That host knows its project. */
 interface DueBackup {
@@ -95,7 +97,7 @@ export class BackupSchedules implements Schedule {
   #mayBeDue(volume: VolumeRecord, now: Date): boolean {
     const plan = this.#planOf(volume);
     if (plan.schedule.size === 0 || !isComplete(volume)) return false;
-    const last = volume.scheduledBackup;
+    const last = backupFields.of(volume).scheduledBackup;
     if (!last || last.repositoryId !== this.#repositoryOf(plan)?.id) return true;
     return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;
   }
@@ -189,12 +191,12 @@ export class BackupSchedules implements Schedule {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || this.#repositoryOf(this.#planOf(volume))?.id !== repository.id) return false;
     // Its own host may have a clock that is ahead. The two hosts would then back it up again and again.
-    const isAhead = Date.parse(volume.scheduledBackup?.at ?? '') > now.getTime();
+    const isAhead = Date.parse(backupFields.of(volume).scheduledBackup?.at ?? '') > now.getTime();
     return !isAhead && this.#mayBeDue(volume, now);
   }
 
   #planOf(volume: VolumeRecord): BackupPlan {
-    return backupPlanOf(volume, this.#deps.records.backupDefault());
+    return backupPlanOf(volume, knownDefault(this.#deps.records));
   }
 
   #repositoryOf({ repository }: BackupPlan): Repository | undefined {

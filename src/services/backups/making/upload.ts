@@ -24,6 +24,7 @@ import {
   volumeDescriptionShape,
 } from '../format.js';
 import type { MakingDeps } from './deps.js';
+import { knownDefault } from '../records.js';
 
 /** What Docker has been told about a volume. */
 type DockerFacts = Pick<VolumeDescription, 'labels' | 'dockerOptions'>;
@@ -108,10 +109,10 @@ async function uploadHere(
     const description: VolumeDescription = {
       schema: 1,
       name,
-      options: formatOptions(optionsOf(volume)),
+      options: formatOptions(optionsOf(volume), deps.extensions.options),
       ...docker,
       allocatedBytes: (await poolOf(deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? undefined,
-      schedules: schedulesOf(backupPlanOf(volume, deps.records.backupDefault())),
+      schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
       notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
     };
     const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };

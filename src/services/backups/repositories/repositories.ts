@@ -1,11 +1,11 @@
 /** Finds the repositories of the cluster. */
 import type { Ctx } from '../../../context.js';
-import { keys } from '../../../cluster/state/keys.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import { repositoryRecord } from './repository-record.js';
 import type { Entry, State } from '../../../cluster/state/state.js';
 import { missingRepositoryError } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
+import { backupKeys } from '../records.js';
 
 /** Reads the records of repositories. In each list, the default one comes first. */
 export interface Repositories {
@@ -25,9 +25,9 @@ export function createRepositories(
   state: Pick<State, 'range'>,
   cache: Pick<RecordCache, 'list'>,
 ): Repositories {
-  const list = async (ctx: Ctx) => decodeInOrder((await state.range(ctx, keys.repositories)).entries);
+  const list = async (ctx: Ctx) => decodeInOrder((await state.range(ctx, backupKeys.repositories)).entries);
   return {
-    known: () => decodeInOrder(cache.list(keys.repositories)),
+    known: () => decodeInOrder(cache.list(backupKeys.repositories)),
     list,
     get: async (ctx, name) => chooseRepository(await list(ctx), name),
   };

@@ -5,7 +5,6 @@ import type { OwnEvents } from '../../../docker/own-events.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few, quote } from '../../../lib/text.js';
-import { keys } from '../../../cluster/state/keys.js';
 import type { RecordCache, RecordedChange } from '../../../cluster/state/record-cache.js';
 import { repositoryNamePattern, repositoryRecord } from './repository-record.js';
 import type { Comparison, State } from '../../../cluster/state/state.js';
@@ -19,6 +18,9 @@ import { hasProblem, type Repository } from '../restic/restic.js';
 import type { RepositorySetup } from '../restic/setup.js';
 import { checkAccess } from './checks.js';
 import type { Repositories } from './repositories.js';
+import { backupKeys, knownDefault, type CachedRecords } from '../records.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { withSummary, summaryOf } from '../volume-fields.js';
 
 /** A repository without its secrets. */
 export interface RepositoryView {
@@ -44,7 +46,7 @@ export interface RepositoryServiceDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'transact'>;
   readonly cache: Pick<RecordCache, 'record'>;
-  readonly records: Pick<VolumeRecords, 'volumes' | 'backupDefault' | 'change'>;
+  readonly records: CachedRecords & Pick<VolumeRecords, 'volumes' | 'change'>;
   readonly repositories: Repositories;
   readonly setup: RepositorySetup;
   readonly allowed: Pick<AllowedRepositories, 'allow'>;
@@ -90,7 +92,7 @@ export class RepositoryService {
       throw new AppError('conflict', `the repository at ${access.url} is already added as ${same.name}`);
     const rank = Math.max(0, ...others.map((one) => one.rank)) + 1;
     const record: Repository = { schema: 1, ...access, id, rank, node, createdAt: new Date().toISOString() };
-    await this.#write(ctx, 'create', record, unchanged(keys.repository(record.name), null));
+    await this.#write(ctx, 'create', record, unchanged(backupKeys.repository(record.name), null));
     return viewOf(record, others.length === 0);
   }
 
@@ -100,7 +102,7 @@ export class RepositoryService {
    */
   async update(ctx: Ctx, name: string, changes: RepositoryChanges, makesDefault: boolean): Promise<void> {
     const { repositories, setup, state } = this.#deps;
-    const key = keys.repository(name);
+    const key = backupKeys.repository(name);
     // Reads the revision first, so that the write fails if the record changes in between.
     const entry = await state.get(ctx, key);
     const before = await repositories.get(ctx, name);
@@ -125,16 +127,16 @@ export class RepositoryService {
    */
   async remove(ctx: Ctx, name: string, isForced: boolean): Promise<void> {
     const { records, repositories, state } = this.#deps;
-    const entry = await state.get(ctx, keys.repository(name));
+    const entry = await state.get(ctx, backupKeys.repository(name));
     const repository = await repositories.get(ctx, name);
     if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
     await forgetBackupsIn(ctx, records, name);
-    await this.#write(ctx, 'destroy', repository, unchanged(keys.repository(name), entry));
+    await this.#write(ctx, 'destroy', repository, unchanged(backupKeys.repository(name), entry));
   }
 
   /** Returns the first 8 digits of the ID of each backup that does not expire because its volume has shrunk. */
   keptBackups(): Set<string> {
-    const drops = this.#deps.records.volumes().flatMap(({ backups }) => backups?.drops ?? []);
+    const drops = this.#deps.records.volumes().flatMap((volume) => summaryOf(volume).drops ?? []);
     return new Set(drops.flatMap(({ kept }) => kept));
   }
 
@@ -157,7 +159,7 @@ export class RepositoryService {
     comparison: Comparison,
   ): Promise<void> {
     const { cache, events, state } = this.#deps;
-    const key = keys.repository(record.name);
+    const key = backupKeys.repository(record.name);
     const change: RecordedChange =
       action === 'destroy' ? { delete: key } : { put: key, value: repositoryRecord.encode(record) };
     const result = await state.transact(ctx, { if: [comparison], then: [change] });
@@ -183,7 +185,7 @@ function rejectTakenName(all: readonly Repository[], name: string): void {
 
 /** Their backups would fail, or would silently go to the next repository. */
 function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, isDefault: boolean): void {
-  const defaults = records.backupDefault();
+  const defaults = knownDefault(records);
   const isUsedBy = (repository: string, hasSchedule: boolean) =>
     repository === '' ? isDefault && hasSchedule : repository === name;
   const volumes = records.volumes().filter((volume) => {
@@ -219,19 +221,10 @@ async function forgetBackupsIn(
   records: RepositoryServiceDeps['records'],
   name: string,
 ): Promise<void> {
-  for (const volume of records.volumes().filter(({ backups }) => backups?.last?.repository === name))
+  const isAffected = (volume: VolumeRecord) => summaryOf(volume).last?.repository === name;
+  const forgotten = { last: undefined, verifiedAt: undefined, damage: undefined, drops: undefined };
+  for (const volume of records.volumes().filter(isAffected))
     await records.change(ctx, volume, (now) =>
-      now.backups?.last?.repository === name
-        ? {
-            ...now,
-            backups: {
-              ...now.backups,
-              last: undefined,
-              verifiedAt: undefined,
-              damage: undefined,
-              drops: undefined,
-            },
-          }
-        : now,
+      isAffected(now) ? withSummary(now, (summary) => ({ ...summary, ...forgotten })) : now,
     );
 }

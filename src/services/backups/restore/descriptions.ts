@@ -16,6 +16,7 @@ import {
 } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ProjectBackup } from './restore-requests.js';
+import { backupOptions } from '../volume-fields.js';
 
 /** A backup, and how to read it. */
 export interface OpenBackup {
@@ -74,6 +75,8 @@ export interface Destination {
   readonly node: string | undefined;
   readonly pool: string | undefined;
   readonly size?: string | undefined;
+  /** The options that come back. A backup chooses neither the host nor the origin of a volume. The creation checks the values. */
+  readonly knownOptions: readonly string[];
   /** The pools of the host that will store it. */
   readonly hasPool: (pool: string) => boolean;
   /** The repositories that this cluster has, and the one that has the backup. */
@@ -91,11 +94,6 @@ export interface Recreation {
   readonly notes: readonly string[];
 }
 
-/** A backup chooses neither the host nor the origin of a volume. The creation checks the values. */
-const RESTORED_OPTIONS = Object.values(volumeOptions)
-  .map(({ name }) => name)
-  .filter((name) => name !== volumeOptions.from.name);
-
 /** Adapts the description of a volume to a cluster that may have other pools and repositories than the former one. */
 export function recreationOf(backup: Backup, description: VolumeDescription, to: Destination): Recreation {
   const options: Texts = {};
@@ -105,7 +103,7 @@ export function recreationOf(backup: Backup, description: VolumeDescription, to:
     if (obstacle === null) options[name] = text;
     else notes.push(`volume ${to.name} does not get the option ${quote(`${name}=${text}`)}: ${obstacle}`);
   }
-  const repositoryOption = volumeOptions.backupRepository.name;
+  const repositoryOption = backupOptions.backupRepository.name;
   if (repositoryOption in description.options) options[repositoryOption] ??= to.repository;
   if (to.pool !== undefined) options['pool'] = to.pool;
   if (to.size !== undefined) options['size'] = to.size;
@@ -125,10 +123,10 @@ export function recreationOf(backup: Backup, description: VolumeDescription, to:
 }
 
 function obstacleOf(name: string, text: string, to: Destination): string | null {
-  if (!RESTORED_OPTIONS.includes(name)) return 'this version does not restore it';
+  if (!to.knownOptions.includes(name)) return 'this version does not restore it';
   if (name === volumeOptions.pool.name && to.pool === undefined && !to.hasPool(text))
     return 'its host has no such pool, so it is in the default one';
-  if (name === volumeOptions.backupRepository.name && !to.repositories.includes(text))
+  if (name === backupOptions.backupRepository.name && !to.repositories.includes(text))
     return `there is no such repository, so its backups go to ${to.repository}`;
   return null;
 }

@@ -21,6 +21,7 @@ import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
+import { backupFields } from '../volume-fields.js';
 
 /** What these operations work with. */
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
@@ -88,7 +89,9 @@ export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource
       );
     },
     adapt: (volume, source) =>
-      continuesSeries(volume.name, source) ? { ...volume, lineage: source.backup.lineage } : volume,
+      continuesSeries(volume.name, source)
+        ? backupFields.with(volume, { lineage: source.backup.lineage })
+        : volume,
     finish: (ctx, operation) => adoptSeries(ctx, deps, operation),
   });
 }
@@ -201,7 +204,7 @@ async function adoptSeries(
   const volume = await records.fetch(ctx, name);
   if (volume === null || !continuesSeries(name, source)) return;
   const { id, lineage, time } = source.backup;
-  await records.change(ctx, volume, (now) => ({ ...now, lineage }));
+  await records.change(ctx, volume, (now) => backupFields.with(now, { lineage }));
   const backup = { id, repository: source.repository, at: time };
   await reports.restored(ctx, { volume, backup, formerSchedules: source.schedules });
 }

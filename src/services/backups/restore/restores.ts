@@ -41,9 +41,13 @@ import type {
   RestoreRequests,
   RestoreRequest,
 } from './restore-requests.js';
+import { knownDefault } from '../records.js';
+import { formattedOptionNames } from '../../../config/volume-options/options.js';
+import { summaryOf, backupFields } from '../volume-fields.js';
 
 /** What restores work with. */
-export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'link'> {
+export interface RestoreDeps
+  extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'extensions' | 'link'> {
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
@@ -153,6 +157,7 @@ export class Restores implements RestoreRequests {
       node: request.node,
       pool: request.pool,
       size: request.size,
+      knownOptions: formattedOptionNames(this.#deps.extensions.options),
       hasPool: await this.#poolCheckOf(ctx, request.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository: repository.name,
@@ -178,11 +183,13 @@ export class Restores implements RestoreRequests {
     const isBackupOfThisVolume = volume !== null && volume.id === backup.source;
     if (description === undefined || target !== backup.name || paths.length > 0 || isBackupOfThisVolume)
       return [];
-    const own = volume ?? {
-      backupSchedule: description.options['backup'] ?? '',
-      backupVerification: description.options['backup-verify'] ?? '',
-    };
-    const defaults = records.backupDefault();
+    const own = volume
+      ? backupFields.of(volume)
+      : {
+          backupSchedule: description.options['backup'] ?? '',
+          backupVerification: description.options['backup-verify'] ?? '',
+        };
+    const defaults = knownDefault(records);
     const lost = lostSchedulesOf(parseSchedules(description.schedules), own, defaults);
     const notes: string[] = [];
     if (lost.length > 0) {
@@ -244,8 +251,9 @@ export class Restores implements RestoreRequests {
   /** A volume that exists knows where its last backup is. */
   #repositoryOf({ volume }: RestoreRequest): string | undefined {
     const { records, repositories } = this.#deps;
-    const last = volume === undefined ? undefined : records.readableVolume(volume)?.backups?.last?.repository;
-    const wanted = last ?? records.backupDefault()?.backupRepository;
+    const record = volume === undefined ? null : records.readableVolume(volume);
+    const last = record && summaryOf(record).last?.repository;
+    const wanted = last ?? knownDefault(records)?.backupRepository;
     return repositories.known().find(({ name }) => name === wanted)?.name;
   }
 

@@ -1,10 +1,10 @@
 /** The contract by which backups, restores and verifications report how they have ended. */
 import type { Ctx } from '../../../context.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
-import type { KnownBackup } from '../../../cluster/state/records.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
+import type { KnownBackup } from '../volume-fields.js';
 
 /**
  * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users have set. Each call can be

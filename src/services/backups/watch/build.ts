@@ -1,25 +1,21 @@
 /** Puts the parts together that report on backups and verify them. */
 import type { Operations } from '../../../operations/operations.js';
-import type { State } from '../../../cluster/state/state.js';
-import type { VolumeDeps } from '../../../volumes/deps.js';
 import { Integrity } from '../repositories/integrity.js';
 import type { Restic } from '../restic/restic.js';
-import { Notifications } from '../../../cluster/notifications/notifications.js';
+import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import { Reports, type ReportsDeps } from './reports.js';
 import { VerificationSchedules } from './verification-schedules.js';
 import { type VerificationDeps, Verifications } from './verification.js';
 
 /** What these parts need from the rest of the plugin. */
-export interface WatchParts
-  extends Omit<VerificationDeps, 'reports'>, Pick<VolumeDeps, 'duplicate'>, Pick<ReportsDeps, 'events'> {
+export interface WatchParts extends Omit<VerificationDeps, 'reports'>, Pick<ReportsDeps, 'events'> {
   readonly restic: Restic;
-  readonly state: State;
+  readonly notifications: Notifications;
   readonly operations: Operations;
 }
 
 /** What the rest of the plugin gets. */
 export interface BackupWatch {
-  readonly notifications: Notifications;
   readonly reports: Reports;
   readonly integrity: Integrity;
   readonly verifications: Verifications;
@@ -28,10 +24,25 @@ export interface BackupWatch {
 
 /** Builds the parts. */
 export function buildBackupWatch(parts: WatchParts): BackupWatch {
-  const notifications = new Notifications(parts.state);
-  const reports = new Reports({ ...parts, notifications });
-  const verifications = new Verifications({ ...parts, reports });
-  const schedules = new VerificationSchedules({ ...parts, reports, verifications });
-  const integrity = new Integrity({ ...parts, reports });
-  return { notifications, reports, integrity, verifications, schedules };
+  const { events, node, notifications, operations, populator, records, repositories, restic, pools } = parts;
+  const reports = new Reports({ records, notifications, events });
+  const verifications = new Verifications({
+    node,
+    records,
+    operations,
+    pools,
+    populator,
+    repositories,
+    restic,
+    reports,
+  });
+  const schedules = new VerificationSchedules({
+    node,
+    records,
+    operations,
+    reports,
+    verifications,
+  });
+  const integrity = new Integrity({ restic, repositories, reports });
+  return { reports, integrity, verifications, schedules };
 }

@@ -3,17 +3,18 @@ import type { Ctx } from '../../../context.js';
 import type { OwnEvents } from '../../../docker/own-events.js';
 import { hasCode } from '../../../errors.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
-import type { BackupSummary, SizeDrop } from '../../../cluster/state/records.js';
 import { backupHealthOfAll, describeDrop, releasedUpTo } from '../backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoredVolume, VolumeBackup } from './backup-reports.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
+import type { CachedRecords } from '../records.js';
+import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
 
 /** Where the reports go. */
 export interface ReportsDeps {
-  readonly records: Pick<VolumeRecords, 'change' | 'volumes' | 'backupDefault'>;
+  readonly records: CachedRecords & Pick<VolumeRecords, 'change' | 'volumes'>;
   readonly notifications: Pick<Notifications, 'send'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
@@ -60,12 +61,12 @@ export class Reports implements BackupReports {
   async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
     const volumes = this.#deps.records.volumes();
     if (reason === null) {
-      for (const volume of volumes.filter(({ backups }) => backups?.damage?.repository === repository))
+      for (const volume of volumes.filter((one) => summaryOf(one).damage?.repository === repository))
         await this.#change(ctx, volume, (now) => ({ ...now, damage: undefined }));
       return;
     }
     const damage = { ...failureOf(reason), repository };
-    for (const volume of volumes.filter(({ backups }) => backups?.last?.repository === repository))
+    for (const volume of volumes.filter((one) => summaryOf(one).last?.repository === repository))
       await this.#change(ctx, volume, (now) => ({ ...now, damage }));
     const attributes = { reason: damage.reason };
     this.#deps.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
@@ -78,7 +79,8 @@ export class Reports implements BackupReports {
     repository: Pick<Repository, 'id' | 'name'>,
     found: readonly Decline<Backup>[],
   ): Promise<void> {
-    const known = this.#deps.records.volumes().find(({ id }) => id === volume.id)?.backups?.drops ?? [];
+    const record = this.#deps.records.volumes().find(({ id }) => id === volume.id);
+    const known = (record && summaryOf(record).drops) ?? [];
     if (known.length + found.length === 0) return;
     const drops = found
       .filter((drop, index) => index < MOST_OLD_DROPS || drop === found.at(-1))
@@ -136,7 +138,7 @@ export class Reports implements BackupReports {
 
   async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {
     try {
-      await this.#deps.records.change(ctx, volume, (now) => ({ ...now, backups: change(now.backups ?? {}) }));
+      await this.#deps.records.change(ctx, volume, (now) => withSummary(now, change));
     } catch (reason) {
       if (!hasCode(reason, 'not_found')) throw reason;
     }

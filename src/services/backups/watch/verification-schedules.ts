@@ -14,6 +14,8 @@ import { backupPlanOf } from '../backup-plan.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { Reports } from './reports.js';
 import type { Verifications } from './verification.js';
+import { knownDefault } from '../records.js';
+import { summaryOf } from '../volume-fields.js';
 
 /** What the schedules work with. */
 export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
@@ -34,7 +36,7 @@ export class VerificationSchedules implements Schedule {
   }
 
   subjects(): string[] {
-    const backedUp = this.#deps.records.volumes().filter(({ backups }) => backups?.last !== undefined);
+    const backedUp = this.#deps.records.volumes().filter((volume) => summaryOf(volume).last !== undefined);
     return backedUp.map(({ name }) => name);
   }
 
@@ -42,8 +44,8 @@ export class VerificationSchedules implements Schedule {
     const { node, records } = this.#deps;
     const volume = records.readableVolume(name);
     if (volume?.status !== 'ready' || !isControlledBy(volume, node)) return null;
-    const { repository, verification: period } = backupPlanOf(volume, records.backupDefault());
-    const { verifiedAt, verifyFailure } = volume.backups ?? {};
+    const { repository, verification: period } = backupPlanOf(volume, knownDefault(records));
+    const { verifiedAt, verifyFailure } = summaryOf(volume);
     if (period === null || (!verifyFailure && isInCurrent(period, verifiedAt))) return null;
     return {
       // One that has failed or was canceled does not wait for the next week or month.
@@ -80,8 +82,8 @@ export class VerificationSchedules implements Schedule {
 }
 
 /** The queue of this schedule does not know of a verification that a user or an earlier process has begun. */
-function hasJustFailed({ backups }: VolumeRecord): boolean {
-  const ageMs = Date.now() - Date.parse(backups?.verifyFailure?.at ?? '');
+function hasJustFailed(volume: VolumeRecord): boolean {
+  const ageMs = Date.now() - Date.parse(summaryOf(volume).verifyFailure?.at ?? '');
   return ageMs >= 0 && ageMs < SCHEDULE_BACKOFF.minMs;
 }
 

@@ -27,6 +27,8 @@ import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { Reports } from './reports.js';
 import { withinHalfOfPool } from './verification-space.js';
+import { knownDefault } from '../records.js';
+import { summaryOf } from '../volume-fields.js';
 
 /** What verifications work with. */
 export interface VerificationDeps {
@@ -115,8 +117,8 @@ export class Verifications {
       parametersShape.parse(parameters).readsAll === readsAll;
     const running = (await operations.list(ctx)).find(isSame);
     if (running) return running;
-    const planned = backupPlanOf(volume, records.backupDefault()).repository;
-    const repository = await repositories.get(ctx, volume.backups?.last?.repository ?? planned);
+    const planned = backupPlanOf(volume, knownDefault(records)).repository;
+    const repository = await repositories.get(ctx, summaryOf(volume).last?.repository ?? planned);
     const pool = request.pool ?? activeReplica(volume).pool;
     const node = await this.#chooseHost(ctx, volume, request.node, pool);
     const parameters = { volume: { name, id: volume.id }, repository: repository.name, pool, readsAll };
@@ -240,7 +242,7 @@ function populationOf({ id }: Verification): Population {
  * @throws `not_found`
  */
 function lastBackupOf(volume: VolumeRecord, repository: Repository, all: readonly Backup[]): Backup {
-  const { last } = volume.backups ?? {};
+  const { last } = summaryOf(volume);
   const own = all.filter(({ type, lineage }) => type === 'volume' && lineage === lineageOf(volume));
   const isNewer = ({ time }: Backup) => last === undefined || Date.parse(time) > Date.parse(last.at);
   const found = all.find(({ id }) => id === last?.id) ?? own.findLast(isNewer);

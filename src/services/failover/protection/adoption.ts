@@ -6,6 +6,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 import { evictionFrom } from '../takeover/evictions.js';
 import { begun, type Presence } from './record-changes.js';
+import { failoverKeys } from '../keys.js';
 
 /** Takes the record, and evicts the old host. Otherwise that host or its standby would start older containers on the newer data. */
 export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presence: Presence): Promise<void> {
@@ -14,7 +15,7 @@ export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presenc
   if (known === null || !isReplaced(deps, known, presence)) return;
   const adopt = (now: FailoverRecord | null) =>
     now?.node === known.node && isReplaced(deps, now, presence) ? begun(presence, node, now.number) : now;
-  const absent = [keys.alive(known.node), keys.projectEviction(node, known.name)];
+  const absent = [keys.alive(known.node), failoverKeys.projectEviction(node, known.name)];
   await failovers.change(ctx, known.name, adopt, {
     if: absent.map((key) => ({ key, absent: true })),
     then: [evictionFrom(known, records.nodeName(node))],

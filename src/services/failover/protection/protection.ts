@@ -16,7 +16,6 @@ import { AppError, hasCode } from '../../../errors.js';
 import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
 import { asText } from '../../../lib/json.js';
 import { failoverName, type FailoverRecord } from '../failover-record.js';
-import { keys } from '../../../cluster/state/keys.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { digestOf } from '../archives.js';
@@ -39,6 +38,7 @@ import {
 } from './record-changes.js';
 import { Rounds } from './rounds.js';
 import { Standby } from './standby.js';
+import { failoverKeys } from '../keys.js';
 
 /** Files, ports and images change without an event on this host. */
 const RECHECK_MS = 60_000;
@@ -152,7 +152,7 @@ export class Protection {
       before?.takeover || !isSettled(name) ? record : withPresence(record, presence, writer);
     const record = await failovers.change(this.#ctx, name, change, {
       // The cache of a host that was cut off does not show yet that it has lost the project.
-      if: [{ key: keys.projectEviction(node, name), absent: true }],
+      if: [{ key: failoverKeys.projectEviction(node, name), absent: true }],
       then: [],
     });
     if (record?.namesakes.includes(node) && !before?.namesakes.includes(node)) {

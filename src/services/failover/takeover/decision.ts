@@ -19,6 +19,7 @@ import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionFrom } from './evictions.js';
+import { failoverKeys } from '../keys.js';
 
 /** True if this host is next, and the host of the project has been unavailable for long enough, or cannot start it. It answers from memory. */
 export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
@@ -27,7 +28,7 @@ export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boole
     return false;
   const isLost =
     isUnavailable(liveness, record.node, failoverAfterMs) &&
-    cache.get(keys.failoverPause(record.node)) === null;
+    cache.get(failoverKeys.failoverPause(record.node)) === null;
   return (isLost || isOffered(record)) && areMountable(deps, record);
 }
 
@@ -61,7 +62,7 @@ export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord
       'not_found',
       `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`,
     );
-  const absent = isOffered(known) ? [] : [keys.alive(known.node), keys.failoverPause(known.node)];
+  const absent = isOffered(known) ? [] : [keys.alive(known.node), failoverKeys.failoverPause(known.node)];
   await transfer(ctx, deps, known, {
     to: deps.node,
     isDue: (now) => isOffered(now) === isOffered(known) && isTakeoverDue(deps, now),
@@ -95,7 +96,7 @@ export async function transfer(
   const attributes = { from: records.nodeName(from), to: records.nodeName(how.to) };
   const after = await failovers.change(ctx, name, take, {
     if: [...how.if, { key: keys.teardown, absent: true }],
-    then: [evictionFrom(known, attributes.to), { delete: keys.projectEviction(how.to, name) }],
+    then: [evictionFrom(known, attributes.to), { delete: failoverKeys.projectEviction(how.to, name) }],
   });
   if (after?.node !== how.to) return;
   ctx.log.warn({ project: titleOf(name), ...attributes }, `a project fails over: its host ${how.cause}`);

@@ -4,15 +4,11 @@
  */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import {
-  type FailoverRecord,
-  type ProjectEviction,
-  projectEviction,
-} from '../failover-record.js';
-import { keys } from '../../../cluster/state/keys.js';
+import { type FailoverRecord, type ProjectEviction, projectEviction } from '../failover-record.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import { decodeAll } from '../../../volumes/records/known-volumes.js';
 import { titleOf } from '../records.js';
+import { failoverKeys } from '../keys.js';
 
 /** This host, and its copy of the records. */
 export interface EvictionDeps {
@@ -30,17 +26,17 @@ export function evictionFrom(
 ): { put: string; value: string } {
   const containers = observed?.node === node ? observed.containers : undefined;
   const value = projectEviction.encode({ schema: 1, name, to, volumes, containers });
-  return { put: keys.projectEviction(node, name), value };
+  return { put: failoverKeys.projectEviction(node, name), value };
 }
 
 /** Returns the evictions of this host. It answers from memory. */
 export function evictionsOf({ cache, node }: EvictionDeps): ProjectEviction[] {
-  return decodeAll(projectEviction, cache.list(keys.projectEviction(node, '')));
+  return decodeAll(projectEviction, cache.list(failoverKeys.projectEviction(node, '')));
 }
 
 /** Asks shared state whether this host has lost a project: after a boot, the cache may be outdated. */
 export async function isEvicted(ctx: Ctx, { cache, node }: EvictionDeps, name: string): Promise<boolean> {
-  return (await cache.refresh(ctx, keys.projectEviction(node, name))) !== null;
+  return (await cache.refresh(ctx, failoverKeys.projectEviction(node, name))) !== null;
 }
 
 /**

@@ -8,7 +8,6 @@ import { observeNetwork } from '../../projects/observation.js';
 import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
 import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
 import type { ProjectEviction } from '../failover-record.js';
-import { keys } from '../../../cluster/state/keys.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 import { asksForFailover } from '../protection/observation.js';
@@ -16,6 +15,7 @@ import { titleOf } from '../records.js';
 import { successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { isEvicted } from './evictions.js';
+import { failoverKeys } from '../keys.js';
 
 /** Returns the containers that a project has on this host, each after those that it depends on. */
 export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): Promise<SavedContainer[]> {
@@ -35,7 +35,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
   if (record && successorOf(record) === node) return;
   await removeWithNetworks(ctx, deps, name, containers);
-  const then = [{ delete: keys.projectEviction(node, name) }];
+  const then = [{ delete: failoverKeys.projectEviction(node, name) }];
   const result = await state.transact(ctx, { if: [], then });
   if (result.ok) await cache.record(result.revision, then);
   const attributes = { to };

@@ -5,7 +5,6 @@
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { InterruptiblePause, msToBeat } from '../../../lib/sleep.js';
-import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
@@ -20,6 +19,7 @@ import {
 } from './handover.js';
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
+import { failoverKeys } from '../keys.js';
 
 /** So many projects start at the same time. More would overload a host that has its own work. */
 export const MOST_STARTS = 4;
@@ -84,7 +84,7 @@ export class Takeovers {
       this.#pause.request();
     });
     deps.cache.onChange((changed) => {
-      const own = [keys.failoverPause(deps.node), keys.projectEviction(deps.node, '')];
+      const own = [failoverKeys.failoverPause(deps.node), failoverKeys.projectEviction(deps.node, '')];
       if (changed.some((key) => own.some((prefix) => key.startsWith(prefix)))) this.#pause.request();
     });
     void this.#loop();
@@ -93,7 +93,7 @@ export class Takeovers {
   /** False while the containers of a project are held at boot, or belong to a project that has failed over. They must not be protected then. */
   isSettled(name: string): boolean {
     const { cache, node } = this.#deps;
-    return !this.#held.has(name) && cache.get(keys.projectEviction(node, name)) === null;
+    return !this.#held.has(name) && cache.get(failoverKeys.projectEviction(node, name)) === null;
   }
 
   /** Calls the listener when a project may have become settled. */
@@ -119,7 +119,7 @@ export class Takeovers {
     try {
       const lease = await state.lease(ctx, failoverPauseMs);
       const value = JSON.stringify({ since: new Date().toISOString() });
-      await state.transact(ctx, { if: [], then: [{ put: keys.failoverPause(node), value, lease }] });
+      await state.transact(ctx, { if: [], then: [{ put: failoverKeys.failoverPause(node), value, lease }] });
     } catch (err) {
       ctx.log.warn(
         { err },
@@ -157,7 +157,7 @@ export class Takeovers {
     const { cache, liveness, node, state } = this.#deps;
     if (this.#held.isOutdated())
       yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
-    const key = keys.failoverPause(node);
+    const key = failoverKeys.failoverPause(node);
     const pause = cache.get(key);
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
     const run = async (ctx: Ctx) => {

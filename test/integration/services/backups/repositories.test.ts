@@ -22,13 +22,13 @@ import type { Ctx } from '../../../../src/context.js';
 import { createUnixServer } from '../../../../src/lib/unix-server.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import { createLog } from '../../../../src/log.js';
-import { keys } from '../../../../src/cluster/state/keys.js';
-import type { BackupDefaultRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../fakes/restic.js';
 import { stub } from '../../../support/stub.js';
+import { backupKeys, type BackupDefaultRecord } from '../../../../src/services/backups/records.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -74,7 +74,11 @@ beforeEach(async () => {
   defaults = null;
   const records = {
     volumes: () => volumes,
-    backupDefault: () => defaults,
+    cache: {
+      get: (key: string) =>
+        defaults && { key, value: JSON.stringify(defaults), createRevision: 1, modRevision: 1 },
+      list: () => [],
+    },
     change: () => Promise.reject(new Error('no volume has a backup')),
   };
   const allowed = new AllowedRepositories(path.join(folder, 'allowed'), false);
@@ -120,7 +124,7 @@ async function backup(words: string, input: string | null = null): Promise<[numb
 }
 
 const ends = (code: number, text: string) => [code, expect.stringContaining(text) as unknown];
-const stored = async () => (await state.range(ctx, keys.repositories)).entries;
+const stored = async () => (await state.range(ctx, backupKeys.repositories)).entries;
 
 it('shows the password with a warning before it creates the repository, and never again', async () => {
   expect(await backup('repo add nas /mnt//nas/')).toEqual(ends(0, 'same directory at /mnt/nas'));
@@ -277,7 +281,7 @@ it('allows only the URLs that a command has named, and none that only a record h
   places.set(moved.url, moved);
   await state.transact(ctx, {
     if: [],
-    then: [{ put: keys.repository('nas'), value: repositoryRecord.encode(moved) }],
+    then: [{ put: backupKeys.repository('nas'), value: repositoryRecord.encode(moved) }],
   });
   await backup('repo update nas --limit-upload 1M --default');
   await backup('repo update nas --password-file -', moved.password);

@@ -40,7 +40,7 @@ async function createVolume(storedOn: string, status: VolumeRecord['status'] = '
 
 const operations = { endAllOf: () => Promise.resolve() };
 const remove = (force = false) =>
-  createNodeRequests(ctx, { node: 'a', state, operations }).removeNode('old', { force });
+  createNodeRequests(ctx, { extensions: [], node: 'a', state, operations }).removeNode('old', { force });
 const isKnown = async () => (await state.get(ctx, keys.peer('old'))) !== null;
 
 it('a lost host that stores the data of a volume can be removed only with force', async () => {

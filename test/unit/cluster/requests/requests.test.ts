@@ -12,7 +12,6 @@ import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
-import { failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
@@ -20,6 +19,7 @@ import type { State } from '../../../../src/cluster/state/state.js';
 import { StartingService } from '../../../../src/volumes/requests/starting-service.js';
 import type { VolumeService } from '../../../../src/volumes/requests/volume-service.js';
 import { stub } from '../../../support/stub.js';
+import type { ClusterExtension } from '../../../../src/cluster/extension.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const id = '1'.repeat(8);
@@ -98,6 +98,7 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
     pause: service.pause.bind(service),
     discover: () => Promise.resolve([]),
     restart: () => (restarts += 1),
+    extensions: [],
     ...others,
     // The cast: join and leave call nothing else; any other call would throw.
   } as unknown as RequestDeps;
@@ -172,15 +173,15 @@ describe('leave that fails in the last step', () => {
 });
 
 describe('leave by force', () => {
-  it('ends the failover of the projects of this host, even if its etcd member cannot be removed', async () => {
-    const lists = { problems: [], running: [], volumes: [], namesakes: [] };
-    for (const node of ['a', 'b']) {
-      const project = { ...lists, name: node, node, standby: 'c', version: null, number: 0 };
-      await put(keys.failover(node), failoverRecord.encode({ schema: 1, ...project }));
-    }
+  it('does the work of each service, even if its etcd member cannot be removed and another service fails', async () => {
+    const nodes: string[] = [];
+    const extensions: ClusterExtension[] = [
+      { beforeLeave: { run: () => Promise.reject(new Error('failed')), ifFailed: '' } },
+      { beforeLeave: { run: (_ctx, _state, node) => Promise.resolve(void nodes.push(node)), ifFailed: '' } },
+    ];
     await state.transact(ctx, { if: [], then: [{ delete: keys.peer('b') }] });
-    await actions('10.0.0.1').of.leave({ force: true });
-    expect((await state.range(ctx, keys.failovers)).entries).toMatchObject([{ key: keys.failover('b') }]);
+    await actions('10.0.0.1', { extensions }).of.leave({ force: true });
+    expect(nodes).toEqual(['a']);
   });
 });
 

@@ -31,10 +31,6 @@ describe('parseOptions', () => {
     expect(parse({})).toEqual({
       sizeBytes: 10 * gib,
       autogrowBytes: 0,
-      snapshotSchedule: '',
-      backupSchedule: '',
-      backupRepository: '',
-      backupVerification: '',
       from: '',
       fs: 'ext4',
       mkfsOptions: [],

@@ -9,13 +9,13 @@ import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
 import { Protection } from '../../../../src/services/failover/protection/protection.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
-import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
+import { failoverKeys } from '../../../../src/services/failover/keys.js';
 
 const NAME = 'container.web';
 const COVER = { standby: 'two', version: '0123456789abcdef' };
@@ -26,7 +26,7 @@ async function openHost() {
   const [state, engine, stopping] = [createMemoryState(), new MemoryEngine(), new AbortController()];
   const directory = mkdtempSync(join(tmpdir(), 'protection-'));
   const file = join(directory, 'cache.json');
-  const cache = await openRecordCache({ state, prefixes: [keys.failovers], file, log: ctx.log });
+  const cache = await openRecordCache({ state, prefixes: [failoverKeys.failovers], file, log: ctx.log });
   onTestFinished(async () => {
     stopping.abort();
     await cache.close();

@@ -11,6 +11,7 @@ import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
+import { failoverKeys } from '../../../../src/services/failover/keys.js';
 
 const NAME = 'container.web';
 const known: FailoverRecord = {
@@ -26,7 +27,7 @@ const known: FailoverRecord = {
   namesakes: [],
 };
 const recordIs = (changes: Partial<FailoverRecord>): Writes => ({
-  [keys.failover(NAME)]: failoverRecord.encode({ ...known, ...changes }),
+  [failoverKeys.failover(NAME)]: failoverRecord.encode({ ...known, ...changes }),
 });
 
 let host: BareHost;
@@ -62,12 +63,12 @@ async function takes(diskProblem: string | null = null): Promise<boolean> {
 
 it('takes the project, and tells its old host', async () => {
   expect(await takes()).toBe(true);
-  expect(await host.memory.get(ctx, keys.projectEviction('two', NAME))).not.toBeNull();
+  expect(await host.memory.get(ctx, failoverKeys.projectEviction('two', NAME))).not.toBeNull();
 });
 
 it.each<[string, Writes]>([
   ['the heartbeat of its host', { [keys.alive('two')]: '{}' }],
-  ['a pause of its host', { [keys.failoverPause('two')]: '{}' }],
+  ['a pause of its host', { [failoverKeys.failoverPause('two')]: '{}' }],
   ['a teardown', { [keys.teardown]: '{}' }],
   ['a newer version', recordIs({ version: 'fedcba9876543210' })],
   ['another standby', recordIs({ standby: 'three' })],

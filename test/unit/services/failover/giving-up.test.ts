@@ -11,7 +11,6 @@ import {
   type ProjectEviction,
   projectEviction,
 } from '../../../../src/services/failover/failover-record.js';
-import { keys } from '../../../../src/cluster/state/keys.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import {
   attachmentIs,
@@ -25,6 +24,7 @@ import {
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { failoverKeys } from '../../../../src/services/failover/keys.js';
 
 const NAME = 'container.web';
 const HEARTBEAT_MS = 5000;
@@ -33,13 +33,15 @@ const replicas: VolumeRecord['replicas'] = [
   { ...DB.replicas[0], node: null, controller: 'one', pool: SHARED_POOL },
 ];
 const eviction: ProjectEviction = { schema: 1, name: NAME, to: 'two', volumes: ['db'] };
-const evicted: Writes = { [keys.projectEviction('one', NAME)]: projectEviction.encode(eviction) };
-const notEvicted: Writes = { [keys.projectEviction('one', NAME)]: null };
+const evicted: Writes = { [failoverKeys.projectEviction('one', NAME)]: projectEviction.encode(eviction) };
+const notEvicted: Writes = { [failoverKeys.projectEviction('one', NAME)]: null };
 
 function projectIs(changes: Partial<FailoverRecord>): Writes {
   const place = { name: NAME, node: 'one', standby: 'two', version: '0123456789abcdef', number: 0 };
   const lists = { running: ['web'], volumes: ['db'], problems: [], namesakes: [] };
-  return { [keys.failover(NAME)]: failoverRecord.encode({ schema: 1, ...place, ...lists, ...changes }) };
+  return {
+    [failoverKeys.failover(NAME)]: failoverRecord.encode({ schema: 1, ...place, ...lists, ...changes }),
+  };
 }
 
 let host: BareHost;

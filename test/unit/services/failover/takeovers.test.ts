@@ -27,6 +27,7 @@ import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
+import { failoverKeys } from '../../../../src/services/failover/keys.js';
 
 const VERSION = '0123456789abcdef';
 /** Many polls: time enough for what must not happen. */
@@ -78,7 +79,7 @@ class Host {
   async boot(more: Partial<TakeoverDeps> = {}): Promise<void> {
     const { engine, node, bundles } = this;
     const run = String(++this.#boots);
-    const prefixes = [keys.failovers, keys.failoverPauses, keys.projectEvictions];
+    const prefixes = [failoverKeys.failovers, failoverKeys.failoverPauses, failoverKeys.projectEvictions];
     const cache = await openRecordCache({
       state,
       prefixes,
@@ -157,7 +158,7 @@ async function protect(
   const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
   const observed = { node: 'one', containers: containers.map(({ id }) => id) };
   const lists = { observed, problems: [], volumes: ['data'], namesakes: [] };
-  await put(keys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
+  await put(failoverKeys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
   await eventually(() => {
     expect(one.list?.projects).toContain(name);
   });
@@ -243,7 +244,7 @@ describe('the decision', () => {
     await quiet();
     await one.takeovers.close();
     expect((await record()).node).toBe('one');
-    await drop(keys.failoverPause('one'));
+    await drop(failoverKeys.failoverPause('one'));
     await untilRunsOn(two);
   });
 });
@@ -456,7 +457,7 @@ describe('a host whose disk fails', () => {
     await one.fail();
     one.diskFailingMs = 1;
     await one.takeovers.close();
-    expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
+    expect(await state.get(ctx, failoverKeys.failoverPause('one'))).toBeNull();
   });
 });
 
@@ -546,7 +547,7 @@ describe('the old host', () => {
     await put(keys.alive('one'), '{}');
     await untilRunsOn(one);
     await eventually(async () => {
-      expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
+      expect(await state.get(ctx, failoverKeys.failoverPause('one'))).toBeNull();
     });
   });
 
@@ -554,13 +555,13 @@ describe('the old host', () => {
     await protect('web');
     await one.fail();
     await untilRunsOn(two);
-    await drop(keys.failover('container.web'));
+    await drop(failoverKeys.failover('container.web'));
     one.engine.changes.length = 0;
     await one.start();
     await eventually(() => {
       expect([one.engine.changes, one.list]).toEqual([['remove web'], null]);
     });
-    expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+    expect((await state.range(ctx, failoverKeys.projectEvictions)).entries).toEqual([]);
   });
 
   it.each(['port is already allocated', "error while mounting volume 'data'"])(
@@ -601,7 +602,7 @@ describe('the old host', () => {
     await protect('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
     await one.fail();
     await untilRunsOn(two);
-    await drop(keys.projectEviction('one', 'container.web'));
+    await drop(failoverKeys.projectEviction('one', 'container.web'));
     await one.start();
     await eventually(() => {
       expect(one.takeovers.isSettled('container.web')).toBe(true);
@@ -628,12 +629,12 @@ describe('the old host', () => {
     await protect('web');
     await one.fail();
     await untilRunsOn(two);
-    await drop(keys.failover('container.web'));
+    await drop(failoverKeys.failover('container.web'));
     await one.engine.remove(ctx, 'containers', 'web');
     await one.engine.create(ctx, 'containers', 'web', { Image: 'image', Labels });
     await one.start();
     await eventually(async () => {
-      expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+      expect((await state.range(ctx, failoverKeys.projectEvictions)).entries).toEqual([]);
     });
     expect(one.engine.containers.size).toBe(left);
   });
@@ -657,7 +658,7 @@ describe('the old host', () => {
     await one.start({ sharesEngine: false });
     await one.engine.create(ctx, 'containers', 'vault', { Image: 'image' });
     const eviction = { schema: 1, name: 'container.vault', to: 'two', volumes: [] };
-    await put(keys.projectEviction('one', eviction.name), JSON.stringify(eviction));
+    await put(failoverKeys.projectEviction('one', eviction.name), JSON.stringify(eviction));
     await quiet();
     expect([one.engine.containers.size, one.list]).toEqual([1, null]);
   });

@@ -36,6 +36,7 @@ class DrainCluster extends UndoCluster {
 
   async setDrained(drained: boolean): Promise<void> {
     await createNodeRequests(ctx, {
+      extensions: [],
       node: 'two',
       state: this.memory,
       operations: this.plugin('two').operations,
@@ -111,6 +112,7 @@ class RealMovesCluster extends MoveCluster {
 
   async drain(restart: boolean): Promise<OperationRecord> {
     await createNodeRequests(ctx, {
+      extensions: [],
       node: 'two',
       state: this.memory,
       operations: this.plugin('two').operations,

@@ -10,6 +10,7 @@ import { SharedMoveCluster } from '../../../fakes/shared-move-cluster.js';
 import { SHARED_POOL } from '../../../fakes/shared-pool.js';
 import { type Node, NODES } from '../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 
 const POLLING = { timeout: 10_000, interval: 5 };
 const INTO = { node: undefined, pool: SHARED_POOL };
@@ -238,7 +239,7 @@ it('counts the snapshot of a rollback that another host than the controller has 
   const request = { volumes: ['db'], subject: 'db', snapshot: 'old', restart: false };
   await cluster.ended(await cluster.on('two', () => cluster.undo('two').rollbacks.begin(ctx, request)));
   await cluster.on('one', ({ snapshots }) => snapshots.summaries.check(ctx));
-  await expect.poll(async () => (await cluster.read('db'))?.snapshots?.count).toBe(2);
+  await expect.poll(async () => snapshotFields.of((await cluster.read('db'))!).snapshots?.count).toBe(2);
 });
 
 it('moves and purges volumes of hosts without a question to the pool', async () => {

@@ -6,6 +6,7 @@ import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import type { Node } from '../../../fakes/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 
 const GIB = 2 ** 30;
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -147,12 +148,12 @@ it('accepts the same create again after its origin is gone and an option was upd
   await create(cluster, options);
   await cluster.write('copy', 'own');
   await remove(cluster, 'db', true);
-  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps.records, 'copy', { snapshots: 'hourly:2' }));
+  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps, 'copy', { snapshots: 'hourly:2' }));
   await create(cluster, options);
-  expect([await cluster.contentOf('copy'), (await cluster.read('copy'))?.snapshotSchedule]).toEqual([
-    'own',
-    'hourly:2',
-  ]);
+  expect([
+    await cluster.contentOf('copy'),
+    snapshotFields.of((await cluster.read('copy'))!).snapshotSchedule,
+  ]).toEqual(['own', 'hourly:2']);
   await expect(create(cluster, { from: 'db@second' })).rejects.toThrow('already exists with other options');
 });
 

@@ -11,6 +11,7 @@ import type { EventStreamStats } from '../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../src/registrator/metrics.js';
 import { readingFrom } from '../../../../src/registrator/metric-group.js';
 import { snapshotMetrics } from '../../../../src/services/snapshots/metrics.js';
+import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -41,9 +42,7 @@ async function snapshotsOf(cluster: UndoCluster): Promise<string[]> {
 }
 
 async function update(cluster: UndoCluster, options: Record<string, string>): Promise<void> {
-  await cluster.on('two', ({ deps, snapshots }) =>
-    updateVolume(ctx, deps.records, 'db', options, snapshots.checkSchedule),
-  );
+  await cluster.on('two', ({ deps }) => updateVolume(ctx, deps, 'db', options));
   await cluster.on('one', ({ deps }) => deps.records.fetch(ctx, 'db'));
 }
 
@@ -174,9 +173,9 @@ it('skips rather than fill a pool, and deletes nothing to make room', async () =
   cluster.world.fullPool = true;
   await checkAt(cluster, '2026-03-01T02');
   expect(await snapshotsOf(cluster)).toEqual(['20260301-01']);
-  expect((await cluster.read('db'))?.snapshotSkip?.reason).toContain('pool default');
+  expect(snapshotFields.of((await cluster.read('db'))!).snapshotSkip?.reason).toContain('pool default');
   await update(cluster, { snapshots: 'none' });
-  expect((await cluster.read('db'))?.snapshotSkip).toBeUndefined();
+  expect(snapshotFields.of((await cluster.read('db'))!).snapshotSkip).toBeUndefined();
 });
 
 it('lets a removal wait for a scheduled snapshot that has just begun', async () => {
@@ -245,9 +244,7 @@ it('accepts a schedule while the host with the data is unavailable', async () =>
   const cluster = await start('');
   cluster.plugin('one').die();
   cluster.away.add('one');
-  await cluster.on('two', ({ deps, snapshots }) =>
-    updateVolume(ctx, deps.records, 'db', { snapshots: 'daily:1' }, snapshots.checkSchedule),
-  );
+  await cluster.on('two', ({ deps }) => updateVolume(ctx, deps, 'db', { snapshots: 'daily:1' }));
   expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: 'daily:1' });
 });
 

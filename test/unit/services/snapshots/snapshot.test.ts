@@ -9,6 +9,7 @@ import { ShortageError } from '../../../../src/volumes/space/snapshot-space.js';
 import { type Node, NODES, SnapshotCluster } from '../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 
 let cluster: SnapshotCluster;
 
@@ -305,7 +306,7 @@ describe('a host that fails', () => {
 });
 
 describe('the snapshots of a volume', () => {
-  const summary = async () => (await record())?.snapshots;
+  const summary = async () => snapshotFields.of((await record())!).snapshots;
 
   it('show in its record and in the journal', async () => {
     await create('db', 'one');

@@ -122,7 +122,7 @@ async function expectEverywhere(status: VolumeStatus): Promise<void> {
 
 /** Hosts learn of changes in order: one that lists a later volume also knows that the host was removed. */
 async function forget(name: Name): Promise<void> {
-  await forgetNode(ctx, memory, `ID-${name}`);
+  await forgetNode(ctx, memory, `ID-${name}`, []);
   await on('a', (service) => service.create(ctx, 'later', {}));
   await eventually(() => {
     for (const { process } of running.values()) expect(process.service.inspectAll()).toHaveLength(2);
@@ -280,7 +280,7 @@ it('a volume is unavailable while its host is, and lost after that host was remo
     state: 'unavailable',
     error: 'its data is on host a, which is unavailable: bring that host back',
   });
-  await forgetNode(ctx, memory, 'ID-a');
+  await forgetNode(ctx, memory, 'ID-a', []);
   const error = expect.stringMatching(/^its data is on host a, which was removed/) as string;
   await expectEverywhere({ state: 'lost', host: 'a', error });
 });

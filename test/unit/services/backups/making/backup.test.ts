@@ -21,6 +21,7 @@ import { BackupCluster } from '../../../../fakes/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
 
 const OFFEN = 'docker-volume-backup.';
 const STOP_AND_DUMP = {
@@ -143,8 +144,10 @@ it('rejects a mistyped repository in the options of a new volume, of a clone and
   const [typo, text] = [{ 'backup-repo': 'mian' }, 'there is no backup repository "mian": use main'];
   await expect(cluster.create('one', 'logs', '', typo)).rejects.toThrow(text);
   await expect(cluster.create('one', 'logs', '', { ...typo, from: 'db' })).rejects.toThrow(text);
-  await expect(updateVolume(ctx, records, 'db', typo)).rejects.toThrow(text);
-  expect([await cluster.read('logs'), (await cluster.read('db'))?.backupRepository]).toEqual([null, '']);
+  await expect(updateVolume(ctx, cluster.plugin('one').deps, 'db', typo)).rejects.toThrow(text);
+  expect([await cluster.read('logs'), backupFields.of((await cluster.read('db'))!).backupRepository]).toEqual(
+    [null, ''],
+  );
 });
 
 /** Lets the first upload save its backup, and then lose its answer. */

@@ -16,6 +16,8 @@ import { NODES } from '../../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
 import { stub } from '../../../../support/stub.js';
+import { knownDefault } from '../../../../../src/services/backups/records.js';
+import { backupFields, withSummary } from '../../../../../src/services/backups/volume-fields.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -51,7 +53,7 @@ function skipRetryPause(): void {
 const daysOf = (cluster: BackupCluster) => cluster.contents().map((text) => text.replace('db: ', ''));
 
 async function update(cluster: BackupCluster, options: Record<string, string>): Promise<void> {
-  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps.records, 'db', options));
+  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps, 'db', options));
 }
 
 it('makes one backup a day, removes only scheduled ones beyond their number, and prunes', async () => {
@@ -243,7 +245,7 @@ it("follows the cluster's default, unless the volume has an option of its own", 
     backup: 'daily:7,weekly:4',
   });
   await eventually(() => {
-    expect(cluster.plugin('one').deps.records.backupDefault()).not.toBeNull();
+    expect(knownDefault(cluster.plugin('one').deps.records)).not.toBeNull();
   });
   await checkOn(cluster, '2026-03-02');
   await update(cluster, { backup: 'none' });
@@ -348,7 +350,7 @@ it('keeps the files of a project that is down, and still counts its external vol
 });
 
 async function problemsOf(cluster: BackupCluster): Promise<string[]> {
-  const { problems } = backupHealthOf({ backupDefault: () => null }, (await cluster.read('db'))!);
+  const { problems } = backupHealthOf(cluster.plugin('one').deps.records, (await cluster.read('db'))!);
   return problems.map(({ kind, text }) => `${kind}: ${text}`);
 }
 
@@ -384,7 +386,7 @@ it('announces each drop, and keeps the record of a volume small', async () => {
     await cluster.checkSchedule('one', cluster.making('one').schedules);
     await checkOn(cluster, `2026-0${String(month)}-02`);
   }
-  const drops = (await cluster.read('db'))?.backups?.drops;
+  const drops = backupFields.of((await cluster.read('db'))!).backups?.drops;
   expect(drops?.map(({ after }) => after.sequence)).toEqual([2, 4, 6, 8, 12]);
   expect([cluster.restic.stored.length, cluster.alarms.length]).toEqual([12, 6]);
 });
@@ -450,7 +452,7 @@ it('removes nothing if the check cannot run, or while a verification has failed'
   const verifyFailure = { at: '2026-03-02T02:00:00Z', reason: 'it is damaged' };
   const volume = (await cluster.read('db'))!;
   await cluster.on('one', ({ deps }) =>
-    deps.records.change(ctx, volume, (now) => ({ ...now, backups: { ...now.backups, verifyFailure } })),
+    deps.records.change(ctx, volume, (now) => withSummary(now, (summary) => ({ ...summary, verifyFailure }))),
   );
   await checkOn(cluster, '2026-03-03');
   expect(daysOf(cluster)).toHaveLength(3);

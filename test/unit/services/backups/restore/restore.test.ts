@@ -25,6 +25,7 @@ import { LINEAGE, RestoreCluster } from '../../../../fakes/restore-cluster.js';
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
+import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
 
@@ -138,7 +139,7 @@ describe('a volume that is missing', () => {
     const cluster = await start({ labels });
     await cluster.restore('db --as copy');
     expect(await cluster.contentOf('copy')).toBe('saved');
-    expect((await cluster.read('copy'))?.lineage).toBeUndefined();
+    expect(backupFields.of((await cluster.read('copy'))!).lineage).toBeUndefined();
     expect(cluster.registered.get('copy')?.labels).toEqual({ team: 'a' });
     await expect(cluster.restore('db --as copy')).rejects.toThrow('volume copy already exists');
   });
@@ -155,7 +156,7 @@ describe('a volume that is missing', () => {
       from: '',
       replicas: [{ node: 'one', pool: 'default' }],
     });
-    expect(volume?.lineage).toBeUndefined();
+    expect(backupFields.of(volume!).lineage).toBeUndefined();
   });
 
   it.each([
@@ -211,7 +212,7 @@ describe('a volume that exists', () => {
     const cluster = await startWithVolume();
     cluster.failDownloads(new RepositoryError('unreachable', 'no answer'));
     expect((await cluster.restore('db')).exitCode).toBe(1);
-    expect([await cluster.contentOf('db'), (await cluster.read('db'))?.lineage]).toEqual([
+    expect([await cluster.contentOf('db'), backupFields.of((await cluster.read('db'))!).lineage]).toEqual([
       'newer',
       undefined,
     ]);
@@ -221,7 +222,7 @@ describe('a volume that exists', () => {
     const cluster = await startWithVolume();
     await cluster.restore('db --path ../../file');
     expect([await cluster.contentOf('db'), cluster.emptied]).toEqual(['saved', []]);
-    expect((await cluster.read('db'))?.lineage).toBeUndefined();
+    expect(backupFields.of((await cluster.read('db'))!).lineage).toBeUndefined();
   });
 
   it('does not change after bad input', async () => {

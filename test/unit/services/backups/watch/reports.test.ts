@@ -3,8 +3,6 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { backupsLine } from '../../../../../src/services/backups/cli/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
-import { keys } from '../../../../../src/cluster/state/keys.js';
-import { records } from '../../../../../src/cluster/state/records.js';
 import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';
 import { startPingServer } from '../../../../fakes/ping-server.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -12,6 +10,7 @@ import { WatchCluster } from '../../../../fakes/watch-cluster.js';
 import { stub } from '../../../../support/stub.js';
 import { readingFrom } from '../../../../../src/registrator/metric-group.js';
 import { backupMetrics } from '../../../../../src/services/backups/metrics.js';
+import { backupKeys, backupDefaultRecord } from '../../../../../src/services/backups/records.js';
 
 const setClock = (time: string) => vi.setSystemTime(`2026-03-${time}:00Z`);
 
@@ -73,11 +72,11 @@ it('expects the first backup soon after a schedule begins, and none without one'
 it("expects backups and verifications by the cluster's default, and lists volumes if that is damaged", async () => {
   const cluster = await WatchCluster.withVolume();
   const setDefault = async (value: string) => {
-    await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.backupDefault, value }] });
+    await cluster.memory.transact(ctx, { if: [], then: [{ put: backupKeys.backupDefault, value }] });
   };
   await cluster.backUp();
   const options = { backupSchedule: 'daily:7', backupRepository: '', backupVerification: 'weekly' } as const;
-  await setDefault(records.backupDefault.encode({ schema: 1, ...options, since: new Date().toISOString() }));
+  await setDefault(backupDefaultRecord.encode({ schema: 1, ...options, since: new Date().toISOString() }));
   setClock('03T00:00');
   await expect
     .poll(() => cluster.findings())

@@ -6,6 +6,7 @@ import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { WatchCluster } from '../../../../fakes/watch-cluster.js';
+import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
 
 const GIB = 2 ** 30;
 
@@ -42,7 +43,7 @@ it('restores the last backup with a comparison, and records that', async () => {
   const { state, node, remark } = await cluster.verify();
   expect([state, node, remark]).toEqual(['succeeded', 'one', expect.stringContaining(id.slice(0, 8))]);
   expect(restore.mock.calls.map(([, , request]) => request)).toMatchObject([{ id, verifies: true }]);
-  expect((await cluster.read('db'))?.backups?.verifiedAt).toBeDefined();
+  expect(backupFields.of((await cluster.read('db'))!).backups?.verifiedAt).toBeDefined();
   expect(cluster.events.at(-1)).toMatchObject({ type: 'backup', action: 'verify', actorId: 'db' });
   await expectNothingLeft(cluster);
 });

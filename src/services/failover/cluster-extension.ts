@@ -1,0 +1,23 @@
+import type { ClusterExtension } from '../../cluster/extension.js';
+import type { State } from '../../cluster/state/state.js';
+import { unchanged } from '../../cluster/state/transaction.js';
+import type { Ctx } from '../../context.js';
+import { failoverRecord } from './failover-record.js';
+import { failoverKeys } from './keys.js';
+
+export const clusterExtension: ClusterExtension = {
+  cachedPrefixes: [failoverKeys.failovers, failoverKeys.failoverPauses, failoverKeys.projectEvictions],
+  keysOfHost: (node) => [failoverKeys.failoverPause(node)],
+  beforeLeave: {
+    run: endFailovers,
+    ifFailed:
+      'containers with the label openebs.failover will also start on their standbys: remove them here',
+  },
+};
+
+/** The containers of a host that leaves keep running, so their standbys must not take it for lost. */
+async function endFailovers(ctx: Ctx, state: State, node: string): Promise<void> {
+  for (const entry of (await state.range(ctx, failoverKeys.failovers)).entries)
+    if (failoverRecord.decodeOrNull(entry)?.node === node)
+      await state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ delete: entry.key }] });
+}

@@ -1,0 +1,25 @@
+import type { VolumeExtension } from '../../volumes/extensions.js';
+import { checkNewSchedule } from './schedule-limits.js';
+import { snapshotFields, type SnapshotFields, snapshotOptions } from './volume-fields.js';
+
+export const volumeExtension: VolumeExtension<SnapshotFields> = {
+  options: snapshotOptions,
+  fields: snapshotFields,
+  async checkUpdate(ctx, host, volume, { snapshotSchedule }) {
+    if (snapshotSchedule !== undefined) await checkNewSchedule(ctx, host, volume, snapshotSchedule);
+  },
+  afterUpdate: (volume, { snapshotSchedule }) =>
+    snapshotSchedule === undefined ? volume : snapshotFields.with(volume, { snapshotSkip: undefined }),
+  status(_host, volume) {
+    const { snapshots, snapshotSkip: skip } = snapshotFields.of(volume);
+    return {
+      ...(skip && { skippedSnapshot: `at ${skip.at}: ${skip.reason}` }),
+      ...(snapshots && {
+        snapshots: snapshots.count,
+        lastSnapshot: snapshots.newest,
+        lastSnapshotAt: snapshots.newestAt,
+      }),
+      ...(snapshots?.drops && { snapshotDrops: snapshots.drops }),
+    };
+  },
+};
