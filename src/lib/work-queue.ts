@@ -138,7 +138,7 @@ export class WorkQueue {
     const begin = () => {
       this.#makeReady(key);
     };
-    const timer = this.#options.isPolled ? undefined : setTimeout(begin, Math.min(ms, MAX_TIMER_MS)).unref();
+    const timer = this.#options.isPolled ? undefined : startTimer(begin, ms);
     this.#delayed.set(key, { dueMs, timer });
   }
 
@@ -192,7 +192,7 @@ export class WorkQueue {
       this.#slots.delete(key);
       this.#beginRuns();
     };
-    const timer = slotMs === undefined ? undefined : setTimeout(release, slotMs).unref();
+    const timer = slotMs === undefined ? undefined : startTimer(release, slotMs);
     this.#slots.add(key);
     return release;
   }
@@ -228,4 +228,8 @@ export class WorkQueue {
     this.#retries.set(key, { count, error });
     return backoffMs(this.#options.backoff ?? BACKOFF, count);
   }
+}
+
+function startTimer(callback: () => void, ms: number): NodeJS.Timeout {
+  return setTimeout(callback, Math.min(ms, MAX_TIMER_MS)).unref();
 }

@@ -1,5 +1,5 @@
 /**
- * Keeps the projects of this host ready for a failover. Each has two kinds of rounds, so that a long copy of an image does not delay
+ * Keeps the projects of this host ready for a failover. Each is in two work queues, so that a long copy of an image does not delay
  * the record of a stop: one records what runs, the other chooses and supplies the standby.
  *
  * INVARIANTS
@@ -15,6 +15,8 @@ import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
 import { asText } from '../../../lib/json.js';
+import { msToBeat } from '../../../lib/sleep.js';
+import { WorkQueue, type WorkQueueOptions } from '../../../lib/work-queue.js';
 import { failoverName, type FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { storingNode } from '../../../volumes/records/volume.js';
@@ -28,6 +30,7 @@ import type { ProtectionDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
+import { QUEUE_PACE } from './pace.js';
 import {
   type Cover,
   hasNewContainer,
@@ -36,7 +39,6 @@ import {
   withCover,
   withPresence,
 } from './record-changes.js';
-import { Rounds } from './rounds.js';
 import { Standby } from './standby.js';
 import { failoverKeys } from '../keys.js';
 
@@ -64,10 +66,10 @@ export class Protection {
   readonly #ctx: Ctx;
   readonly #deps: ProtectionDeps;
   readonly #projects = new Map<string, Project>();
-  readonly #searches: Rounds;
-  readonly #recordings: Rounds;
-  readonly #supplies: Rounds;
-  readonly #watch: Rounds;
+  readonly #searches: WorkQueue;
+  readonly #recordings: WorkQueue;
+  readonly #supplies: WorkQueue;
+  readonly #watch: WorkQueue;
   readonly #standby: Standby;
   #surroundings = '';
 
@@ -76,19 +78,20 @@ export class Protection {
     this.#deps = deps;
     this.#standby = new Standby(deps);
     this.#standby.serve(ctx);
-    this.#searches = new Rounds(ctx, 'list the containers that ask for failover', () => this.#search());
-    this.#recordings = new Rounds(ctx, 'record a project for its failover', (name) => this.#record(name));
-    this.#supplies = new Rounds(ctx, 'find a standby', (name) => this.#supply(name));
-    this.#watch = new Rounds(ctx, 'watch the standbys', () => Promise.resolve(this.#followSurroundings()));
+    const queue = (what: string, run: WorkQueueOptions['run']) =>
+      new WorkQueue(ctx, { what, run, ...QUEUE_PACE });
+    this.#searches = queue('list the containers that ask for failover', () => this.#search());
+    this.#recordings = queue('record a project for its failover', (name) => this.#record(name));
+    this.#supplies = queue('find a standby', (name) => this.#supply(name));
+    this.#watch = queue('watch the standbys', () => Promise.resolve(this.#followSurroundings()));
     deps.failovers.onChange((name) => {
-      if (this.#recordings.names().includes(name) || this.#isAboutThisHost(deps.failovers.get(name)))
-        this.check(name);
+      if (this.#recordings.has(name) || this.#isAboutThisHost(deps.failovers.get(name))) this.check(name);
     });
   }
 
   /** Looks at a project again soon. */
   check(name: string): void {
-    if (failoverName.safeParse(name).success) this.#recordings.request(name);
+    if (failoverName.safeParse(name).success) this.#recordings.add(name);
   }
 
   /** Returns the projects of all hosts that have asked for failover. */
@@ -100,7 +103,7 @@ export class Protection {
   hear(item: StreamItem): void {
     this.#standby.hear(item);
     if (item.kind === 'event') this.#hearEvent(item.event);
-    else if (item.gap.reason !== 'renewed') this.#searches.request('');
+    else if (item.gap.reason !== 'renewed') this.#searches.add('');
   }
 
   #hearEvent({ type, action, attributes }: DockerEvent): void {
@@ -108,9 +111,8 @@ export class Protection {
       for (const [name, { observed }] of this.#projects)
         if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
     if (type !== 'container' || !ACTIONS.has(action)) return;
-    const followed = this.#recordings.names();
     for (const name of namesOf(attributes[PROJECT_LABEL], [attributes['name'], attributes['oldName']]))
-      if (FAILOVER_LABEL in attributes || followed.includes(name)) this.check(name);
+      if (FAILOVER_LABEL in attributes || this.#recordings.has(name)) this.check(name);
   }
 
   #isAboutThisHost(record: FailoverRecord | null): boolean {
@@ -169,8 +171,8 @@ export class Protection {
       return;
     }
     this.#projects.set(name, Object.assign(this.#projects.get(name) ?? {}, { observed }));
-    this.#supplies.request(name);
-    this.#watch.request('');
+    this.#supplies.add(name);
+    this.#watch.add('');
   }
 
   async #supply(name: string): Promise<number | null> {
@@ -238,9 +240,9 @@ export class Protection {
       volumes.flatMap((name) => records.readableVolume(name) ?? []).map(storingNode),
       etcdHosts(),
     ]);
-    if (now !== this.#surroundings) for (const name of names) this.#supplies.request(name);
+    if (now !== this.#surroundings) for (const name of names) this.#supplies.add(name);
     this.#surroundings = now;
-    return names.length > 0 ? SURROUNDINGS_MS : null;
+    return names.length > 0 ? msToBeat(SURROUNDINGS_MS) : null;
   }
 }
 

@@ -6,13 +6,14 @@ import type { StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { WorkQueue } from '../../../lib/work-queue.js';
 import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { missingParents, obstaclesTo } from './fitness.js';
 import { STANDBY_IMAGES } from './needs.js';
-import { Rounds } from './rounds.js';
+import { QUEUE_PACE } from './pace.js';
 import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
 
 /** The sender names a bundle in the record within this time, or sends another one. */
@@ -30,7 +31,7 @@ interface Expected {
 /** Serves the hosts of projects. */
 export class Standby {
   readonly #deps: ProtectionDeps;
-  #tidying: Rounds | null = null;
+  #tidying: WorkQueue | null = null;
   /** Two checks at once would find each other's test of a port. */
   readonly #locks = new KeyedMutex();
   /** Version -> until when its bundle stays, although no record has named it yet. */
@@ -44,9 +45,11 @@ export class Standby {
   /** Runs until the signal aborts. */
   serve(ctx: Ctx): void {
     const deps = this.#deps;
-    this.#tidying = new Rounds(ctx, 'delete what this host has kept as a standby', () =>
-      this.#locks.run('bundles', ctx.signal, () => this.#tidy(ctx)),
-    );
+    this.#tidying = new WorkQueue(ctx, {
+      what: 'delete what this host has kept as a standby',
+      run: () => this.#locks.run('bundles', ctx.signal, () => this.#tidy(ctx)),
+      ...QUEUE_PACE,
+    });
     deps.link.serveRequest(ctx, checkRoute, (caller, { input }) => this.#check(caller, input));
     deps.link.serveStream(ctx, bundleRoute, async (caller, { body }) => {
       requireSharedEngine(deps);
@@ -55,18 +58,18 @@ export class Standby {
       return Readable.from([]);
     });
     deps.failovers.onChange(() => {
-      this.#tidying?.request('');
+      this.#tidying?.add('');
     });
     void deps.bundles
       .removeUnfinished()
       .catch(() => undefined)
-      .then(() => this.#tidying?.request(''));
+      .then(() => this.#tidying?.add(''));
   }
 
   /** Follows Docker's events, because `docker image prune --all` also deletes the images of a standby. */
   hear(item: StreamItem): void {
     if (item.kind === 'event' && item.event.type === 'image' && item.event.action === 'delete')
-      this.#tidying?.request('');
+      this.#tidying?.add('');
   }
 
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
@@ -77,7 +80,7 @@ export class Standby {
       if (!(await this.#deps.reachesPool(ctx, pool)))
         obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
     if (obstacles.length > 0) return { obstacles, isInconclusive, missingDirectories: [], versions: [] };
-    if (!this.#expected.has(name)) this.#tidying?.request('');
+    if (!this.#expected.has(name)) this.#tidying?.add('');
     this.#expected.set(name, {
       tags: images.map(({ tag }) => tag),
       untilMs: performance.now() + UNNAMED_IMAGES_MS,
@@ -100,7 +103,7 @@ export class Standby {
     ctx.signal.throwIfAborted();
     this.#unnamed.set(data.version, performance.now() + UNNAMED_BUNDLE_MS);
     await this.#deps.bundles.save(data);
-    this.#tidying?.request('');
+    this.#tidying?.add('');
   }
 
   async #tidy(ctx: Ctx): Promise<number | null> {

@@ -3,8 +3,8 @@
  * and no task waits for another host. A host that has no part sleeps.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
-import { AppError } from '../../../errors.js';
-import { InterruptiblePause, msToBeat } from '../../../lib/sleep.js';
+import { msToBeat } from '../../../lib/sleep.js';
+import { type NextRun, WorkQueue } from '../../../lib/work-queue.js';
 import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
@@ -51,14 +51,6 @@ interface Task {
   run(ctx: Ctx): Promise<void>;
 }
 
-/** The last run of a task that is still needed. */
-interface Run {
-  readonly what: string;
-  readonly pauseMs: number;
-  readonly dueMs: number;
-  readonly error: string;
-}
-
 /** Runs until the signal aborts. */
 export class Takeovers {
   readonly #ctx: Ctx;
@@ -67,10 +59,11 @@ export class Takeovers {
   readonly #held: HeldProjects;
   readonly #activation: Activation;
   readonly #handovers: Handovers;
-  readonly #pause = new InterruptiblePause();
-  /** By key. */
-  readonly #running = new Map<string, { readonly kind: Task['kind']; readonly beganMs: number }>();
-  readonly #lastRuns = new Map<string, Run>();
+  readonly #planning: WorkQueue;
+  /** Each kind has its own limits. */
+  readonly #queues = new Map<Task['kind'], WorkQueue>();
+  /** The task that each key in those queues stands for. A key is in one queue at a time. */
+  readonly #tasks = new Map<string, Task>();
   #onSettled: (name: string) => void = () => undefined;
 
   constructor(ctx: Ctx, deps: TakeoverDeps, pace = PACE) {
@@ -80,14 +73,20 @@ export class Takeovers {
     this.#held = new HeldProjects(deps);
     this.#activation = new Activation(deps);
     this.#handovers = new Handovers(deps);
+    const loaded = this.#held.load(this.#ctx);
+    this.#planning = new WorkQueue(this.#ctx, {
+      what: 'plan the part of this host in failovers',
+      run: () => loaded.then(() => this.#followPlan()),
+      backoff: { minMs: pace.pollMs, maxMs: pace.pollMs * MOST_POLLS },
+    });
     deps.failovers.onChange(() => {
-      this.#pause.request();
+      this.#planning.add('');
     });
     deps.cache.onChange((changed) => {
       const own = [failoverKeys.failoverPause(deps.node), failoverKeys.projectEviction(deps.node, '')];
-      if (changed.some((key) => own.some((prefix) => key.startsWith(prefix)))) this.#pause.request();
+      if (changed.some((key) => own.some((prefix) => key.startsWith(prefix)))) this.#planning.add('');
     });
-    void this.#loop();
+    this.#planning.add('');
   }
 
   /** False while the containers of a project are held at boot, or belong to a project that has failed over. They must not be protected then. */
@@ -103,8 +102,9 @@ export class Takeovers {
 
   /** Returns the problem for `status`, if projects do not start after a boot. */
   problems(): Record<string, string> {
-    const names = this.#held.names().filter((name) => this.#lastRuns.has(name));
-    const error = this.#lastRuns.get(names[0] ?? '')?.error;
+    const releases = this.#queueOf('release');
+    const names = this.#held.names().filter((name) => releases.retriesOf(name));
+    const error = releases.retriesOf(names[0] ?? '')?.error;
     if (error === undefined) return {};
     return { failover: `the plugin does not start ${names.map(titleOf).join(', ')} yet: ${error}` };
   }
@@ -128,19 +128,37 @@ export class Takeovers {
     }
   }
 
-  async #loop(): Promise<void> {
-    const { signal } = this.#ctx;
-    await this.#held.load(this.#ctx);
-    while (!signal.aborted) {
-      const tasks = this.#deps.duplicate.host === null ? this.#plan() : [];
-      for (const key of this.#lastRuns.keys())
-        if (!tasks.some((task) => task.key === key)) this.#lastRuns.delete(key);
-      for (const task of tasks) if (this.#mayBegin(task)) void this.#run(task);
-      const { failovers, node } = this.#deps;
-      const hasPart =
-        tasks.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
-      await this.#pause.sleep(hasPart ? msToBeat(this.#pace.pollMs) : IDLE_MS, signal);
+  /** Queues the tasks that are due, and returns the time until the next plan. */
+  #followPlan(): number {
+    const { duplicate, failovers, node } = this.#deps;
+    const planned = duplicate.host === null ? this.#plan() : [];
+    this.#forgetOtherTasks(planned);
+    for (const task of planned) this.#queueIfDue(task);
+    const hasPart =
+      planned.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
+    return hasPart ? msToBeat(this.#pace.pollMs) : IDLE_MS;
+  }
+
+  /** So new work for a project does not wait for the pause of its earlier work. */
+  #forgetOtherTasks(planned: readonly Task[]): void {
+    for (const [key, known] of this.#tasks) {
+      const queue = this.#queueOf(known.kind);
+      if (queue.running.has(key) || planned.some((task) => isSameWork(task, known))) continue;
+      queue.remove(key);
+      this.#tasks.delete(key);
     }
+  }
+
+  #queueIfDue(task: Task): void {
+    const { key, kind } = task;
+    const known = this.#tasks.get(key);
+    if (known && this.#queueOf(known.kind).has(key)) return;
+    this.#tasks.set(key, task);
+    const queue = this.#queueOf(kind);
+    queue.add(key);
+    void queue.untilIdle(key).then(() => {
+      this.#planning.add('');
+    });
   }
 
   #plan(): Task[] {
@@ -209,42 +227,34 @@ export class Takeovers {
     return { ...task, kind: 'start', run: (ctx) => this.#activation.advance(ctx, key) };
   }
 
-  #mayBegin(task: Task): boolean {
-    const last = this.#lastRuns.get(task.key);
-    if (this.#running.has(task.key) || (last?.what === whatOf(task) && performance.now() < last.dueMs))
-      return false;
-    const starts = [...this.#running.values()].filter(
-      ({ kind, beganMs }) => kind === 'start' && performance.now() - beganMs < this.#pace.slotMs,
-    );
-    return task.kind !== 'start' || starts.length < MOST_STARTS;
+  #queueOf(kind: Task['kind']): WorkQueue {
+    const { pollMs, slotMs } = this.#pace;
+    const queue =
+      this.#queues.get(kind) ??
+      new WorkQueue(this.#ctx, {
+        what: `carry out the step "${kind}" of a failover`,
+        run: (key) => this.#run(key),
+        backoff: { minMs: pollMs / 2, maxMs: pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS) },
+        isPolled: true,
+        ...(kind === 'start' && { concurrency: MOST_STARTS, slotMs }),
+      });
+    this.#queues.set(kind, queue);
+    return queue;
   }
 
-  async #run(task: Task): Promise<void> {
-    const { key, kind } = task;
-    const ctx = this.#ctx;
-    const known = this.#lastRuns.get(key);
-    const last = known?.what === whatOf(task) ? known : undefined;
-    this.#running.set(key, { kind, beganMs: performance.now() });
-    const error = await task.run(ctx).then(
-      () => '',
-      (err: unknown) => AppError.from(err).message,
-    );
-    if (error !== '' && error !== last?.error && !ctx.signal.aborted)
-      ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
-    const pauseMs = this.#nextPauseMs(task, last);
-    this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
-    this.#running.delete(key);
-    if (['release', 'give up'].includes(kind) && this.isSettled(key)) this.#onSettled(key);
-    this.#pause.request();
-  }
-
-  /** Doubles the pause before a task repeats, up to the limit of its kind. */
-  #nextPauseMs({ kind }: Task, last?: { readonly pauseMs: number }): number {
-    const { pollMs } = this.#pace;
-    return Math.min(2 * (last?.pauseMs ?? pollMs / 4), pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS));
+  /** Only the next plan knows whether the task is done. If it is not, it pauses as after a failure. */
+  async #run(key: string): Promise<NextRun> {
+    const task = this.#tasks.get(key);
+    if (!task) return null;
+    try {
+      await task.run(this.#ctx);
+      return 'retry';
+    } finally {
+      if (['release', 'give up'].includes(task.kind) && this.isSettled(key)) this.#onSettled(key);
+    }
   }
 }
 
-function whatOf({ kind, stage = '' }: Task): string {
-  return `${kind} ${stage}`;
+function isSameWork(one: Task, other: Task): boolean {
+  return one.key === other.key && one.kind === other.kind && one.stage === other.stage;
 }

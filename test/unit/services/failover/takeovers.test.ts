@@ -513,22 +513,20 @@ describe('the new host', () => {
     await untilRunsOn(two);
   });
 
-  it('trap 13: starts only a few projects at the same time', async () => {
-    const names = ['a', 'b', 'c', 'd', 'e', 'web'];
-    for (const name of names) await protect(name);
+  it.each([
+    ['trap 13: starts only a few projects at the same time', Infinity, MOST_STARTS],
+    ['lets the next project pass a start that only waits', 1, 6],
+  ])('%s', async (_, slotMs, count) => {
+    two.pace.slotMs = slotMs;
+    for (const name of ['a', 'b', 'c', 'd', 'e', 'web']) await protect(name);
     const gate = Promise.withResolvers<undefined>();
     const starts = vi.spyOn(two.engine, 'startContainer').mockReturnValue(gate.promise);
     await one.fail();
     await eventually(() => {
-      expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
+      expect(starts).toHaveBeenCalledTimes(count);
     });
     await quiet();
-    expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
-    // Starts that only wait hold nobody up.
-    two.pace.slotMs = 1;
-    await eventually(() => {
-      expect(starts).toHaveBeenCalledTimes(names.length);
-    });
+    expect(starts).toHaveBeenCalledTimes(count);
     gate.resolve(undefined);
   });
 });

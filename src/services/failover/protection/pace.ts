@@ -1,0 +1,7 @@
+/** The times of all work queues that prepare for a failover. */
+export const QUEUE_PACE = {
+  /** Compose causes many events in a row. */
+  debounceMs: 250,
+  /** The pause does not grow, because a project is unprotected until its retry. */
+  backoff: { minMs: 3000, maxMs: 3000 },
+};
