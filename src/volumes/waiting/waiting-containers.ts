@@ -12,6 +12,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
+import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { ContainerProblem, VolumeRecord } from '../../cluster/state/records.js';
 import type { Converger } from '../converge/converge.js';
 import type { VolumeWork } from '../converge/volume-work.js';
@@ -35,18 +36,12 @@ const WATCH_MS = 60_000;
 /** Otherwise it polls this often, for failures that give no hint, such as a mount during a join. */
 const SLOW_POLL_MS = 600_000;
 const FETCH_MS = 3000;
-/** Between these limits, the pause after a failed start is a quarter of the time for which the starts have failed. */
-const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
+/** The pause grows slowly, so that it adds only about a quarter to the time for which a service was down. */
+const BACKOFF = { minMs: 5000, maxMs: 300_000, factor: 1.25 };
 /** These limits keep the host's record in etcd small. */
 const [MAX_REPORTED, MAX_CHARACTERS] = [200, 400];
 /** Docker's events that can end a wait, or the use of a dead device. */
 const ACTIONS = ['start', 'stop', 'die', 'destroy', 'update', 'rename'];
-
-/** All times are by the monotonic clock. */
-interface Retry {
-  readonly failingSinceMs: number;
-  readonly dueMs: number;
-}
 
 /** Looks for waiting containers when something hints at one, and starts those that are ready. */
 export class WaitingContainers {
@@ -54,10 +49,9 @@ export class WaitingContainers {
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
   #inspected: InspectionResult = { containers: new Map(), stopped: [] };
-  /** This field and the next two have container IDs as keys. */
+  /** This field and the next have container IDs as keys. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
-  readonly #retries = new Map<string, Retry>();
-  readonly #starting = new Set<string>();
+  readonly #starts: WorkQueue;
   #deadDeviceUsers: readonly ContainerProblem[] = [];
   #isPolling = false;
   #pollAtMs = 0;
@@ -68,6 +62,13 @@ export class WaitingContainers {
     this.#deps = deps;
     this.#failedStarts = new FailedStarts(deps.paths.view(path.join(deps.paths.cache, 'failed-starts.json')));
     this.#inspection = new Inspection(deps.engine);
+    this.#starts = new WorkQueue(deps.background, {
+      what: 'start a container that waits for its volumes',
+      run: (id) => this.#start(deps.background, id),
+      backoff: BACKOFF,
+      // A retry needs a fresh inspection too, so `check` begins it.
+      isPolled: true,
+    });
     deps.converger.using.deadDevices.onDeath = () => {
       this.#watch();
     };
@@ -133,13 +134,15 @@ export class WaitingContainers {
       if (!(await this.#deps.engine.answers(ctx))) return;
       await this.#poll(ctx);
     } catch (err) {
-      this.#pollAtMs = performance.now() + MIN_PAUSE_MS;
+      this.#pollAtMs = performance.now() + BACKOFF.minMs;
       ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
       return;
     } finally {
       this.#isPolling = false;
     }
-    await Promise.all(this.#judge().map((container) => this.#start(ctx, container)));
+    const due = this.#judge();
+    for (const id of due) this.#starts.add(id);
+    await Promise.all(due.map((id) => this.#starts.untilIdle(id)));
   }
 
   #watch(): void {
@@ -155,7 +158,7 @@ export class WaitingContainers {
     this.#inspected = await this.#inspection.run(ctx, {
       hasOwnVolume: (container) => ownVolumeNames(container, known).length > 0,
       noted: new Set(this.#failedStarts.notes.keys()),
-      starting: this.#starting,
+      starting: this.#starts.running,
     });
     await this.#updateNotes(ctx);
     const users = await findDeadDeviceUsers(ctx, this.#deps);
@@ -166,7 +169,7 @@ export class WaitingContainers {
   #nextPollMs(): number {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     // The engine still shows a container as restarting for a moment after it has given up.
-    if (failed.some(({ id, state }) => state === 'starting' && !this.#starting.has(id))) return 0;
+    if (failed.some(({ id, state }) => state === 'starting' && !this.#starts.running.has(id))) return 0;
     return this.#expectsChange() || performance.now() < this.#watchUntilMs ? POLL_MS : SLOW_POLL_MS;
   }
 
@@ -206,23 +209,25 @@ export class WaitingContainers {
     return { node, records, liveness, volumes, containers, failedStarts: this.#failedStarts.notes };
   }
 
-  /** Applies the current records to the last inspection. Returns the containers whose start is due. */
-  #judge(): ContainerState[] {
+  /** Applies the current records to the last inspection. Returns the IDs of the containers whose start is due. */
+  #judge(): string[] {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     if (failed.length + this.#problems.size === 0) return [];
     const evidence = this.#evidence();
     const problems = new Map<string, ContainerProblem>();
-    const ready: ContainerState[] = [];
+    const ready: string[] = [];
+    const retried = new Set<string>();
     for (const container of failed) {
       const verdict = containerVerdictOf(container, evidence);
       const problem = verdict ? problemOf(container, verdict) : this.#problemWhileStarting(container);
       if (problem) problems.set(container.id, problem);
-      if (verdict?.kind === 'ready') ready.push(container);
-      else if (verdict) this.#retries.delete(container.id);
+      if (verdict?.kind === 'ready') ready.push(container.id);
+      if (problem && (verdict === null || verdict.kind === 'ready')) retried.add(container.id);
     }
+    // A container that meets a new obstacle starts without a pause when that is gone.
+    this.#starts.keepOnly((id) => retried.has(id) || this.#starts.running.has(id));
     this.#report(problems, this.#deadDeviceUsers);
-    const isDue = (id: string) => performance.now() >= (this.#retries.get(id)?.dueMs ?? 0);
-    return isDuplicateNode(this.#deps) ? [] : ready.filter(({ id }) => isDue(id) && !this.#starting.has(id));
+    return isDuplicateNode(this.#deps) ? [] : ready.filter((id) => !this.#starts.has(id));
   }
 
   /** A container waits until its start has succeeded. */
@@ -235,7 +240,6 @@ export class WaitingContainers {
     deadDeviceUsers: readonly ContainerProblem[],
   ): void {
     const before = JSON.stringify(this.problems());
-    for (const id of this.#retries.keys()) if (!problems.has(id)) this.#retries.delete(id);
     this.#problems = problems;
     this.#deadDeviceUsers = deadDeviceUsers;
     // An idle host does not compare its report with its record, so this has to count as a change.
@@ -243,29 +247,25 @@ export class WaitingContainers {
   }
 
   /** Starts a container if it is still ready by the latest records. Never throws. */
-  async #start(ctx: Ctx, container: ContainerState): Promise<void> {
-    const { id, name } = container;
-    const failingSinceMs = this.#retries.get(id)?.failingSinceMs ?? performance.now();
-    this.#starting.add(id);
+  async #start(ctx: Ctx, id: string): Promise<NextRun> {
+    const container = this.#inspected.stopped.find((one) => one.id === id);
+    if (!container) return null;
+    const { name } = container;
     try {
       await Promise.all(volumesOf(container, this.#evidence()).map((volume) => this.#refresh(ctx, volume)));
-      if (containerVerdictOf(container, this.#evidence())?.kind !== 'ready') return;
+      if (containerVerdictOf(container, this.#evidence())?.kind !== 'ready') return null;
       await this.#deps.engine.startContainer(ctx, id);
       ctx.log.info({ container: name }, 'started a container that was waiting for its volumes');
+      return null;
     } catch (err) {
-      const level = this.#retries.has(id) ? 'debug' : 'warn';
+      const level = this.#starts.retriesOf(id) ? 'debug' : 'warn';
       ctx.log[level](
         { container: name, err },
         'cannot start a container that waits for its volumes: retrying',
       );
-      const pauseMs = Math.min(
-        Math.max((performance.now() - failingSinceMs) / 4, MIN_PAUSE_MS),
-        MAX_PAUSE_MS,
-      );
-      this.#retries.set(id, { failingSinceMs, dueMs: performance.now() + pauseMs });
+      return 'retry';
     } finally {
       this.#failedStarts.noteOwnStart(id);
-      this.#starting.delete(id);
       this.#pollAtMs = 0;
     }
   }

@@ -231,11 +231,15 @@ describe('a container whose start has failed', () => {
   it('is retried for ever, less and less often', async () => {
     await failStart('app');
     await pass();
-    await pass(3_600_000);
-    await pass(60_000);
+    await pass(4000);
+    expect(starts()).toHaveLength(1);
+    await pass(1000);
     expect(starts()).toHaveLength(2);
-    await pass(300_000);
-    expect(starts()).toHaveLength(3);
+    for (let hour = 0; hour < 30; hour += 1) await pass(3_600_000);
+    await pass(299_000);
+    expect(starts()).toHaveLength(32);
+    await pass(1000);
+    expect(starts()).toHaveLength(33);
   });
 
   it('is not started while the host of any of its volumes is down, and delays no other container', async () => {
