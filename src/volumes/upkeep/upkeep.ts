@@ -7,6 +7,7 @@ import { actionName, routineActions, type StreamItem } from '../../docker/docker
 import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
+import { WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import {
   activeReplica,
@@ -19,7 +20,6 @@ import {
 } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
-import { SleepTimers } from '../storing/sleep-timers.js';
 import { isDuplicateNode } from '../volume-errors.js';
 import {
   isAtRest,
@@ -49,14 +49,12 @@ type Which = 'all' | 'urgent';
 export class Upkeep {
   readonly #deps: ServiceDeps;
   readonly #files: BackingFileWatch;
-  /** `follow` creates the timers. */
-  #sleepTimers: SleepTimers | null = null;
+  /** Checks each target when its idle time ends, so that it falls asleep then. `follow` creates it. */
+  #idleTargets: WorkQueue | null = null;
   /** Checks volumes without waiting for the timer. Does nothing until `follow`. */
   #checkSoon: (names: readonly string[]) => void = () => undefined;
   /** Selects the settled volume that the next regular check includes. */
   #round = 0;
-  /** Names of the volumes whose check waits for their lock. */
-  readonly #waiting = new Set<string>();
   /** Names of the shared pools whose regular check is in progress. */
   readonly #busyPools = new Set<string>();
 
@@ -158,28 +156,42 @@ export class Upkeep {
 
   /** Applies changes of the records at once, without waiting for the timer. */
   follow(ctx: Ctx, hasEngineStarted: () => boolean = () => true): void {
-    const { records, access, work } = this.#deps;
     this.#deps.trash.follow(ctx);
-    this.#sleepTimers = new SleepTimers(ctx.signal, (name) =>
-      this.#reconcileNamed(ctx, name, new Set(), 'all'),
-    );
+    const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
+    // One at a time, so that many targets that fall asleep together delay no mounts.
+    this.#idleTargets = createCheckQueue(ctx, check, 1);
+    this.#followEvents(ctx, createCheckQueue(ctx, check));
+    void this.#followCalls(ctx);
+    this.#followRecords(ctx, hasEngineStarted);
+  }
+
+  /** Each event has its own pause and its own slots, so that its check neither comes too early nor waits for others. */
+  #followEvents(ctx: Ctx, queue: WorkQueue): void {
+    const check = (name: string) => {
+      queue.add(name);
+      return queue.untilIdle(name);
+    };
     this.#checkSoon = (names) => {
       if (names.length === 0) return;
-      const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
       void sleep(SOON_MS, ctx.signal).then(() => forEachConcurrently(names, RECONCILED_AT_ONCE, check));
     };
-    void this.#followCalls(ctx);
+  }
+
+  /** Another host may wait for any of these checks, so none waits for a slot. */
+  #followRecords(ctx: Ctx, hasEngineStarted: () => boolean): void {
+    const { records, access, work } = this.#deps;
+    let devices = new Set<string>();
+    const queue = createCheckQueue(ctx, (name) =>
+      this.#reconcileNamed(ctx, name, devices, hasEngineStarted() ? 'all' : 'urgent'),
+    );
     const reconcile = async (names: readonly string[]): Promise<void> => {
       if (names.length === 0) return;
       for (const name of names) {
         work.changes.note(name);
         void this.#files.guard(ctx, name);
       }
-      const devices = new Set(await access.list(true));
-      const which = hasEngineStarted() ? 'all' : 'urgent';
-      // A check that still waits for the volume's lock will see this change too.
-      const due = names.filter((name) => !this.#waiting.has(name));
-      await Promise.all(due.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
+      devices = new Set(await access.list(true));
+      for (const name of names) queue.add(name);
     };
     records.onRequest((names) => {
       reconcile(names).catch((err: unknown) => {
@@ -255,7 +267,10 @@ export class Upkeep {
 
   /** Watches the volume's files and the mounts over them, and sets the time at which its target falls asleep. */
   #followVolume(volume: VolumeRecord): void {
-    this.#sleepTimers?.set(volume.name, this.#deps.converger.storing.idle.sleepsInMs(volume.id));
+    const sleepsInMs = this.#deps.converger.storing.idle.sleepsInMs(volume.id);
+    this.#idleTargets?.remove(volume.name);
+    // If the time is over, something has prevented the sleep: the regular check retries. A timer can end 1 ms early.
+    if (sleepsInMs > 0 && sleepsInMs < Infinity) this.#idleTargets?.addAfter(volume.name, sleepsInMs + 1);
     void this.#files.watch(volume);
     const { hiddenFiles, node } = this.#deps;
     if (isStoredOn(volume, node)) hiddenFiles.watch((volumeId) => void this.#checkHidden(volumeId));
@@ -286,18 +301,13 @@ export class Upkeep {
   async #maintainLocked(ctx: Ctx, volume: VolumeRecord, isDuplicate: boolean): Promise<void> {
     const { work } = this.#deps;
     const { name } = volume;
-    this.#waiting.add(name);
     const locked = work.locks.run(ctx, name, async () => {
-      this.#waiting.delete(name);
       if (isDuplicate) await stopServing(ctx, this.#deps, volume);
       // A volume that is prepared for a container is mounted or released in a moment.
       else if (!work.isAboutToBeMounted(volume)) await this.#reconcileOne(ctx, name);
     });
     // The check itself cannot end at the signal while it waits for a disk that hangs.
-    await unlessAborted(locked, ctx.signal).catch((reason: unknown) => {
-      this.#waiting.delete(name);
-      throw reason;
-    });
+    await unlessAborted(locked, ctx.signal);
   }
 
   async #reconcileOne(ctx: Ctx, name: string): Promise<void> {
@@ -344,6 +354,19 @@ export class Upkeep {
       settle(fingerprint);
     };
   }
+}
+
+/** The queue does not retry: a volume whose check has failed is not settled, so the regular check repeats it. */
+function createCheckQueue(
+  ctx: Ctx,
+  check: (name: string) => Promise<void>,
+  concurrency = Infinity,
+): WorkQueue {
+  return new WorkQueue(ctx, {
+    what: 'check a volume',
+    run: (name) => check(name).then(() => null),
+    concurrency,
+  });
 }
 
 function concernsThisHost(deps: ServiceDeps, volume: VolumeRecord, devices: ReadonlySet<string>): boolean {
