@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
+import { backoffMs } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
 import { call, orAbsent, request } from './engine-call.js';
 import { containerShape, createdShape, execShape } from './shapes.js';
@@ -40,12 +41,12 @@ export async function runCommand(
 }
 
 async function awaitEnd(ctx: Ctx, docker: Docker, id: string): Promise<number | null> {
-  for (let pauseMs = POLL.minMs; ; pauseMs = Math.min(2 * pauseMs, POLL.maxMs)) {
+  for (let polls = 1; ; polls += 1) {
     const found = await inspect(ctx, docker, `/exec/${id}/json`);
     if (found === null) return null;
     const { ExitCode, Running } = execShape.parse(found);
     if (!Running && typeof ExitCode === 'number') return ExitCode;
-    await sleep(pauseMs, ctx.signal);
+    await sleep(backoffMs(POLL, polls), ctx.signal);
   }
 }
 

@@ -12,6 +12,7 @@ import { asObject, asText, type JsonObject, parseJson } from './json.js';
 import { linesOf } from './lines.js';
 import { readTimedLines, type TimedLine } from './log-lines.js';
 import { RecentMap } from './recent-map.js';
+import { backoffMs } from './retry.js';
 import { isAborted, sleep } from './sleep.js';
 
 /**
@@ -213,7 +214,7 @@ class FollowedLogs {
     const { id } = container;
     if (this.#open.has(id)) return;
     this.#open.add(id);
-    let pauseMs = RETRY_MS;
+    let emptyReads = 0;
     let retries = 0;
     while (!this.#signal.aborted) {
       const { hasNew, hasFailed } = await this.#read(container);
@@ -222,8 +223,8 @@ class FollowedLogs {
         if (!hasFailed || retries === LAST_RETRIES) break;
         retries += 1;
       }
-      pauseMs = hasNew ? RETRY_MS : Math.min(2 * pauseMs, MAX_PAUSE_MS);
-      await sleep(pauseMs, this.#signal);
+      emptyReads = hasNew ? 0 : emptyReads + 1;
+      await sleep(backoffMs({ minMs: RETRY_MS, maxMs: MAX_PAUSE_MS }, emptyReads + 1), this.#signal);
     }
     this.#open.delete(id);
   }

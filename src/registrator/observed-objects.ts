@@ -27,6 +27,7 @@ import {
 import { AppError } from '../errors.js';
 import { ASLEEP } from '../lib/container-labels.js';
 import { asText } from '../lib/json.js';
+import { backoffMs } from '../lib/retry.js';
 import type { Log } from '../log.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { type Affected, affectedBy, canWait } from './affected-objects.js';
@@ -348,7 +349,7 @@ export class ObservedObjects {
     if (isDue) this.#beginSoon(query);
     else if (failures > 0) {
       const { retryMinMs, retryMaxMs } = this.#limits;
-      const pauseMs = Math.min(retryMinMs * 2 ** Math.min(failures - 1, 20), retryMaxMs);
+      const pauseMs = backoffMs({ minMs: retryMinMs, maxMs: retryMaxMs }, failures);
       this.#requestAfter(query, pauseMs);
     } else if (id !== null && digest === null) this.#queries.delete(nameOf(query));
   }

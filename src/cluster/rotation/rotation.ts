@@ -10,7 +10,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../../context.js';
-import { retryUntilDone } from '../../lib/retry.js';
+import { backoffMs, retryUntilDone } from '../../lib/retry.js';
 import { keys } from '../state/keys.js';
 import type { RotationStep } from '../state/cluster-records.js';
 import { records, type RotationProgressRecord, type RotationRecord } from '../state/records.js';
@@ -29,8 +29,8 @@ export interface RotationDeps {
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
 
-/** While there is no rotation, the pause doubles up to the second value, because a watch announces the next one. */
-const [IDLE_MS, MAX_IDLE_MS] = [5000, 60_000];
+/** While there is no rotation, the pauses grow, because a watch announces the next one. */
+const IDLE = { minMs: 5000, maxMs: 60_000 };
 const BUSY_MS = 500;
 const ROUND_TIMEOUT_MS = 180_000;
 /** Number of tokens that fit into one transaction. */
@@ -39,12 +39,12 @@ const MAX_TOKENS = 100;
 /** Takes part in each rotation. Runs until the signal aborts. Never rejects. */
 export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void> {
   const pause = pauseUntilChange(ctx, deps.state, [keys.authority]);
-  for (let idleMs = IDLE_MS; !ctx.signal.aborted;) {
+  for (let idlePauses = 1; !ctx.signal.aborted;) {
     const isBusy = await retryUntilDone(ctx, 'rotate the certificate authority', () =>
       takeNextStep(withDeadline(ctx, ROUND_TIMEOUT_MS), deps),
     ).catch(() => false);
-    const hasChanged = await pause.sleep(isBusy ? BUSY_MS : idleMs, ctx.signal);
-    idleMs = isBusy || hasChanged ? IDLE_MS : Math.min(2 * idleMs, MAX_IDLE_MS);
+    const hasChanged = await pause.sleep(isBusy ? BUSY_MS : backoffMs(IDLE, idlePauses), ctx.signal);
+    idlePauses = isBusy || hasChanged ? 1 : idlePauses + 1;
   }
 }
 

@@ -20,6 +20,7 @@ import { AppError, type ErrorCode } from '../../errors.js';
 import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { writeFileAtomic } from '../../lib/files.js';
+import { backoffMs } from '../../lib/retry.js';
 import { sleep } from '../../lib/sleep.js';
 import { hasEntry } from '../../lib/untrusted-files.js';
 import type { HostPaths } from '../host-paths.js';
@@ -250,7 +251,8 @@ async function ensure(
   const { specHash, directory, existed, ...applied } = await apply(ctx, wanted, paths);
   const marker = path.join(directory, SLEEP_MARKER);
   let { status } = applied;
-  for (let goneMs = GONE_MS; ; goneMs *= 2) {
+  for (let attempts = 1; ; attempts += 1) {
+    const goneMs = backoffMs({ minMs: GONE_MS, maxMs: Infinity }, attempts);
     const wasAsleep = await hasEntry(marker);
     if (!status) {
       const full = withSpecDirectory(wanted, paths);

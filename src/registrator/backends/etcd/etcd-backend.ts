@@ -7,6 +7,7 @@
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
+import { backoffMs } from '../../../lib/retry.js';
 import { sleep } from '../../../lib/sleep.js';
 import { few } from '../../../lib/text.js';
 import { type Lease, type State, type Transaction, AccessDeniedError } from '../../../cluster/state/state.js';
@@ -35,6 +36,7 @@ const BATCH_KEYS = 120;
 const CONCURRENT_WRITES = 8;
 /** How often a single key is read and written while others keep changing it. */
 const ATTEMPTS = 5;
+const CONFLICT_BACKOFF = { minMs: 40, maxMs: Infinity };
 
 /** The backend for etcd. claims.ts decides what to write for a key; this class groups the writes, and renews the leases. */
 export class EtcdBackend extends StoreBackend {
@@ -187,7 +189,7 @@ export class EtcdBackend extends StoreBackend {
   async #writeAlone(ctx: Ctx, key: string): Promise<void> {
     try {
       for (let tries = 0; tries < ATTEMPTS; tries += 1) {
-        if (tries > 0) await sleep(Math.random() * 20 * 2 ** tries, ctx.signal);
+        if (tries > 0) await sleep(Math.random() * backoffMs(CONFLICT_BACKOFF, tries), ctx.signal);
         const { transaction, leases } = this.#plan(key, await readKeyState(ctx, this.#options.state, key));
         await this.#keepAlive(ctx, leases);
         if (transaction && !(await this.#transact(ctx, transaction))) continue;
