@@ -1,7 +1,6 @@
 /** Makes backups on lab hosts, and reads them without the plugin. */
 import { expect } from 'vitest';
 import type { OperationMessage, OperationsMessage } from '../../src/admin/messages.js';
-import type { BackupResult } from '../../src/services/backups/making/backup-service.js';
 import { addRepository, makeDirectoryPlace, plainRestic } from './backup-servers.js';
 import { openebs } from './cli.js';
 import { failure, LONG_WAIT_MS, waitFor } from './exec.js';
@@ -21,6 +20,13 @@ export async function addLocalRepository(host: LabHost, directory?: string): Pro
   const password = await addRepository(host, 'main', place);
   const start = `export RESTIC_PASSWORD='${password}' RESTIC_REPOSITORY=${place.url}; restic() { ${plainRestic} --no-cache "$@"; }`;
   return { run: (script) => host.shellOk(`${start}\n${script}`, { timeoutMs: LONG_WAIT_MS }) };
+}
+
+/** What `backup create --format json` prints. */
+interface BackupResult {
+  readonly repository: string;
+  readonly backups: readonly { name: string; id: string; sizeBytes: number; addedBytes: number }[];
+  readonly notes: readonly string[];
 }
 
 /** Runs `docker openebs backup create WORDS`, which must succeed. */

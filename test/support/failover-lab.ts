@@ -1,6 +1,5 @@
 /** Three hosts with a protected shop, whose data is in Ceph or on the third host. */
 import { expect } from 'vitest';
-import type { FailoverRecord } from '../../src/services/failover/failover-record.js';
 import { addCephPool, type CephOptions, type LabCeph, startCeph } from './ceph.js';
 import { installCephClient } from './ceph-client.js';
 import { withCli } from './cli.js';
@@ -9,6 +8,17 @@ import { Shop } from './failover-shop.js';
 import { closeAll, initCluster, joinCluster, waitForVoters } from './forming.js';
 import type { LabHost } from './lab.js';
 import { recordsOf, startProductHost } from './product.js';
+
+/** The fields of a project's record that tests wait for. */
+interface FailoverRecord {
+  readonly node: string;
+  readonly standby: string | null;
+  readonly version: string | null;
+  readonly problems: readonly string[];
+  readonly running: readonly string[];
+  readonly number: number;
+  readonly takeover?: { readonly from: string; readonly state: string; readonly problem?: string };
+}
 
 export interface FailoverLabOptions {
   /** Without it, the third host stores the volumes, and runs no project. */
