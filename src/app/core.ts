@@ -82,7 +82,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     scheduling: volumes.scheduling,
     duplicate: cluster.duplicate,
     isAlone: cluster.isAlone,
-    isBeingTakenDown: () => deps.isBeingTakenDown?.() ?? false,
+    isBeingTakenDown: deps.isBeingTakenDown,
 
     volumes: volumes.service,
     extensions: deps.extensions,

@@ -99,7 +99,8 @@ export class OwnCluster {
     this.state = withFullDiskHint(this.#etcd, paths);
     this.tokens = new Tokens(this.state);
     this.stateBackups = new StateBackups({
-      ...parts.stateBackup,
+      everyMs: parts.stateBackup.everyMs,
+      keep: parts.stateBackup.keep,
       paths,
       read: (ctx) => readRecords(ctx, this.#etcd),
     });
@@ -183,8 +184,15 @@ export class OwnCluster {
   /** Carries out a recovery. It is idempotent. Call it before anything else uses etcd. */
   async recover(ctx: Ctx, recovery: Recovery): Promise<void> {
     const { advertise, incarnation: before } = this.#membership.current;
+    const { cluster, image, log, paths, port, roles, targetPorts } = this.#parts;
     const incarnation = await recover(ctx, recovery, {
-      ...this.#parts,
+      cluster,
+      image,
+      log,
+      paths,
+      port,
+      roles,
+      targetPorts,
       advertise,
       certificates: this.#certificates,
       incarnation: before,

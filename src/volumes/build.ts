@@ -70,12 +70,21 @@ import { WaitingContainers } from './waiting/waiting-containers.js';
 import { StoppingContainers } from './using/stopping-containers.js';
 import { WritePauses } from './using/write-pauses.js';
 import { releaseFromUnavailableNode } from './requests/removal.js';
-
-type Given =
-  'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'extensions' | 'duplicate';
+import type { HostPaths } from '../dataplane/host-paths.js';
+import type { VolumeRecords } from './records/volume-records.js';
+import type { Inventory } from '../cluster/inventory/inventory.js';
+import type { VolumeExtensions } from './extensions.js';
 
 /** What the volumes get from the rest of the plugin. */
-export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
+export interface VolumesParts {
+  readonly node: string;
+  readonly paths: HostPaths;
+  readonly records: VolumeRecords;
+  readonly inventory: Inventory;
+  readonly extensions: VolumeExtensions;
+  readonly duplicate: { readonly host: string | null };
+  readonly isBeingTakenDown: () => boolean;
+  readonly isCutOff: () => boolean;
   readonly config: Config;
   readonly poolMounts: PoolMounts;
   readonly roles: RoleContainers;
@@ -179,8 +188,28 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     ceph,
     updateInitiator: (caller, id, pool) => sendMonitors(caller, paths, id, pool),
   });
+  const importing = {
+    node,
+    records,
+    liveness,
+    link,
+    paths,
+    pools,
+    ceph,
+    defaults: deps.defaults,
+    placementDefaults: deps.placementDefaults,
+    extensions: deps.extensions,
+    work: connected.work,
+    service: connected.service,
+  };
   return {
-    ...connected,
+    service: connected.service,
+    trashService: connected.trashService,
+    upkeep: connected.upkeep,
+    spaces: connected.spaces,
+    waiting: connected.waiting,
+    work: connected.work,
+    releaseFromUnavailableHost: connected.releaseFromUnavailableHost,
     deps,
     fileSystems,
     poolService: new PoolService(ctx, {
@@ -194,7 +223,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     }),
     ceph,
     cephPools,
-    importImage: (caller, request) => importImage(caller, { ...deps, ...connected, ceph }, request),
+    importImage: (caller, request) => importImage(caller, importing, request),
     trash,
     balloons,
     snapshotSpace,
@@ -396,7 +425,19 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const converger = new Converger(deps);
   const work = new VolumeWork(deps, converger);
   const spaces = new SpaceReports(deps);
-  const waiting = new WaitingContainers({ ...deps, converger, work });
+  const { duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = deps;
+  const waiting = new WaitingContainers({
+    background: deps.background,
+    node,
+    duplicate,
+    isBeingTakenDown,
+    engine,
+    paths,
+    records,
+    liveness,
+    converger,
+    work,
+  });
   const serviceDeps: ServiceDeps = { ...deps, converger, work, spaces, waiting };
   return {
     service: new LocalVolumeService(serviceDeps),

@@ -85,9 +85,9 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   /** The default placement options of this host, by name (PLACEMENT). */
   readonly placementDefaults: Config['placement'];
   /** Another host that has the same node ID: records of this node may belong to that host. */
-  readonly duplicate?: { readonly host: string | null };
+  readonly duplicate: { readonly host: string | null };
   /** True while the cluster is being taken down on this host: then the plugin must not repair anything. */
-  readonly isBeingTakenDown?: () => boolean;
+  readonly isBeingTakenDown: () => boolean;
   /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
   readonly isCutOff?: () => boolean;
   /** True while Docker imports the image of the plugin's containers. */

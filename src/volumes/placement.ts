@@ -74,8 +74,9 @@ export function readNewVolume(
   deps: OptionDeps,
   name: string,
   options: Readonly<Record<string, string>>,
+  defaults = deps.defaults,
 ): NewVolume {
-  const { extensions, defaults, pools, placementDefaults, records } = deps;
+  const { extensions, pools, placementDefaults, records } = deps;
   const joined = joinConditions(options);
   const spec = parseOptions(
     joined,

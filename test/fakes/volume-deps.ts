@@ -45,6 +45,8 @@ export function volumeDeps(
 ): VolumeDeps {
   const deps: Omit<VolumeDeps, 'trash' | 'snapshotSpace' | 'pauses' | 'stopping'> = {
     node: 'node-a',
+    duplicate: { host: null },
+    isBeingTakenDown: () => false,
     pools: createPools(plane.pools),
     protection: plane.protection,
     hiddenFiles: {

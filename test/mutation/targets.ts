@@ -39,8 +39,8 @@ export const TARGETS: readonly Target[] = [
   { sources: ['services/moves/{departures,move,remains}.ts'], tests: ['unit/services/moves'] },
   { sources: ['services/imports/{import-kind,originals}.ts'], tests: ['unit/services/imports'] },
   {
-    sources: ['services/snapshots/{attempt,rollback,rollback-replicas,schedules}.ts'],
-    tests: ['unit/services/snapshots'],
+    sources: ['services/snapshots/{attempt,rollback,schedules}.ts', 'operations/rollback-replicas.ts'],
+    tests: ['unit/services/snapshots', 'unit/operations/rollback-replicas'],
   },
   {
     sources: ['services/failover/takeover/{decision,handover,old-host}.ts'],

@@ -69,7 +69,12 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     version: host.version,
     roles: host.roles,
     repairs: host.repairs,
-    shared: { ...host.shared, state: cluster.state },
+    shared: {
+      state: cluster.state,
+      location: host.shared.location,
+      ensureAvailable: host.shared.ensureAvailable,
+      cluster: host.shared.cluster,
+    },
     cache: cluster.cache,
     liveness: cluster.liveness,
     linkRecord: cluster.linkRecord,

@@ -115,7 +115,10 @@ async function readTls(
 async function connectOwn(ctx: Ctx, config: Config, parts: SharedStateParts): Promise<SharedState> {
   const { stateBackup, etcd, memberGraceMs, targetPorts } = config;
   const own = await openOwnCluster({
-    ...parts,
+    paths: parts.paths,
+    roles: parts.roles,
+    image: parts.image,
+    cluster: parts.cluster,
     log: ctx.log,
     port: etcd.port,
     targetPorts,

@@ -134,6 +134,11 @@ function createSearch(spec: DiscoverySpec, deps: DiscoveryDeps): Search {
     case 'swarm':
       return createSwarmSearch(swarm, defaultPort);
     case 'unix':
-      return createExternalSearch({ ...deps, path: spec.path, socketPath: deps.view(spec.path) });
+      return createExternalSearch({
+        fingerprint: deps.fingerprint,
+        defaultPort: deps.defaultPort,
+        path: spec.path,
+        socketPath: deps.view(spec.path),
+      });
   }
 }

@@ -36,7 +36,8 @@ export async function sendEvents(
   response: ServerResponse,
 ): Promise<void> {
   const now = Date.now() / 1000;
-  const merging = { ...deps, request, response, since: request.query.get('since') ?? String(now) };
+  const since = request.query.get('since') ?? String(now);
+  const merging = { client: deps.client, lookup: deps.lookup, request, response, since };
   const own = await deps.client.stream(ctx, deps.client.own(), eventsSince(request, null));
   response.writeHead(own.statusCode ?? 500, { 'content-type': 'application/json' }).flushHeaders();
   const until = Number(request.query.get('until') ?? Infinity);

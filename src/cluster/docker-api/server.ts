@@ -43,16 +43,22 @@ interface ClusterApi extends AnswerDeps {
 
 /** Serves Docker's API for the whole cluster, until the signal aborts. */
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
+  const { engines, inventory, nodes, reserveName, scheduling, state, storedOn } = deps;
   const client = new EngineClient(deps);
-  const lookup = new Lookup({ ...deps, client });
+  const lookup = new Lookup({ client, inventory });
   const projects = new ProjectLocator(client, lookup, deps.isEmpty);
-  const api = {
-    ...deps,
+  const api: ClusterApi = {
+    engines,
+    inventory,
+    nodes,
+    reserveName,
+    scheduling,
+    storedOn,
     client,
     lookup,
     projects,
     files: new HostFiles(client, 'openebs-compose-files'),
-    formers: new FormerContainers({ ...deps, client }),
+    formers: new FormerContainers({ client, state, storedOn }),
     images: new Images(ctx, client),
   };
   const sockets = new Map([[deps.socketPath, (socket: Socket) => void serve(ctx, api, socket)]]);

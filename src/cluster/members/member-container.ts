@@ -146,8 +146,9 @@ export class MemberContainer {
   }
 
   #options(): EtcdContainerOptions {
-    const { certificates, membership } = this.#deps;
-    return { ...this.#deps, certificates: certificates(), advertise: membership.current.advertise };
+    const { certificates, cluster, image, membership, paths, port, roles, targetPorts } = this.#deps;
+    const { advertise } = membership.current;
+    return { advertise, certificates: certificates(), cluster, image, paths, port, roles, targetPorts };
   }
 
   async #rejectWrongData(ctx: Ctx): Promise<void> {

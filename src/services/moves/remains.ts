@@ -160,7 +160,7 @@ export class MoveRemains {
 
   #mayAct(): boolean {
     const { isBeingTakenDown, records } = this.#deps;
-    return records.current && !isDuplicateNode(this.#deps) && isBeingTakenDown?.() !== true;
+    return records.current && !isDuplicateNode(this.#deps) && !isBeingTakenDown();
   }
 
   /** A host that was removed during its move leaves the volume to all others. */

@@ -148,7 +148,7 @@ function recordOf(ctx: Ctx, deps: ImageImportDeps, request: ImageImport, facts: 
         `up to ${formatSize(sizeLimits.maxBytes)}: round its size up with "rbd resize"`,
     );
   const defaults = { ...deps.defaults, fs, sizeBytes };
-  const { spec } = readNewVolume(ctx, { ...deps, defaults }, request.volume, request.options);
+  const { spec } = readNewVolume(ctx, deps, request.volume, request.options, defaults);
   const volume = newVolumeRecord(
     request.volume,
     { ...spec, sectorBytes, importedImage: request.image },

@@ -135,7 +135,7 @@ export class Upkeep {
    */
   async maintainKeeper(ctx: Ctx): Promise<void> {
     const { engine, isBeingTakenDown, targets } = this.#deps;
-    if (isBeingTakenDown?.() !== true && (await engine.answers(ctx))) await targets.maintainKeeper(ctx);
+    if (!isBeingTakenDown() && (await engine.answers(ctx))) await targets.maintainKeeper(ctx);
   }
 
   /** Notes which volumes a Docker event may concern. */
@@ -284,7 +284,7 @@ export class Upkeep {
     const { isBeingTakenDown, mountTimeoutMs, records, work } = this.#deps;
     try {
       const volume = records.volume(name);
-      if (isBeingTakenDown?.() === true) return;
+      if (isBeingTakenDown()) return;
       if (!volume || !concernsThisHost(this.#deps, volume, devices)) {
         // The problem is that of a removed volume, or of an earlier mount. If a container waits for the volume, its report has the error.
         work.problems.delete(name);

@@ -24,7 +24,10 @@ import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type InspectionResult, Inspection } from './inspection.js';
 import { type Evidence, ownVolumeNames, type ContainerVerdict, containerVerdictOf } from './verdicts.js';
 
-interface Deps extends VolumeDeps {
+interface Deps extends Pick<
+  VolumeDeps,
+  'node' | 'duplicate' | 'isBeingTakenDown' | 'engine' | 'paths' | 'records' | 'liveness' | 'background'
+> {
   readonly converger: Converger;
   readonly work: VolumeWork;
 }
@@ -127,7 +130,7 @@ export class WaitingContainers {
    * nothing while no container waits and nothing happens.
    */
   async check(ctx: Ctx): Promise<void> {
-    if (this.#isPolling || this.#deps.isBeingTakenDown?.() === true) return;
+    if (this.#isPolling || this.#deps.isBeingTakenDown()) return;
     if (this.#judge().length === 0 && performance.now() < this.#pollAtMs) return;
     this.#isPolling = true;
     try {

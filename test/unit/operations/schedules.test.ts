@@ -23,7 +23,7 @@ afterEach(() => {
 });
 
 function start(limits: Pick<Schedule, 'maxPauseMs' | 'slotMs'> = {}): ScheduleQueue {
-  const deps = { node: 'one', records: stub<VolumeRecords>({ current: true }) };
+  const deps = { node: 'one', duplicate: { host: null }, records: stub<VolumeRecords>({ current: true }) };
   return new ScheduleQueue(ctx, deps, {
     what: 'trim',
     ...limits,

@@ -69,13 +69,13 @@ export interface FilePoolOptions {
 
 /** Creates the kind of the pools in the state directory of this host. */
 export function createFilePools(options: FilePoolOptions): PoolKind {
-  const { paths } = options;
+  const { mounter, paths } = options;
   const claims = new FileClaims(options);
   const staging = new StagingArea(paths);
   const parts: Parts = {
     claims,
-    snapshots: new FileSnapshots({ ...options, staging }, claims),
-    transfers: new FileTransfers({ ...options, staging, claims }),
+    snapshots: new FileSnapshots({ mounter, paths, staging }, claims),
+    transfers: new FileTransfers({ mounter, paths, staging, claims }),
     moveMarks: createMoveMarks(paths, claims, staging),
   };
   return { names: () => readPoolNames(paths), of: (name) => createFilePool(name, options, parts) };

@@ -83,7 +83,8 @@ export class FileSnapshots implements Snapshots {
 
   constructor(parts: Omit<Parts, 'prepared'>, claims: Pick<Claims, 'count'>) {
     this.#claims = claims;
-    this.#parts = { ...parts, prepared: new StagedItems() };
+    const { mounter, paths, staging } = parts;
+    this.#parts = { mounter, paths, staging, prepared: new StagedItems() };
   }
 
   async sharesBlocks(pool: string): Promise<boolean> {

@@ -26,13 +26,17 @@ const MIN_FREE_BYTES = 512 * 2 ** 20;
 
 /** Builds both. `ctx` lives as long as the process. */
 export function buildRestic(ctx: Ctx, deps: ResticDeps): BuiltRestic {
+  const { cluster, directories, hostName, jobs, link, node } = deps;
   const commands = new ResticCommands({
-    ...deps,
-    lockOwner: lockOwnerOf(deps.cluster, deps.node),
+    jobs,
+    directories,
+    hostName,
+    timeouts: deps.timeouts,
+    lockOwner: lockOwnerOf(cluster, node),
     cacheDirectory: () => prepareCache(deps).catch(() => null),
   });
-  const setup = createSetup(commands, deps.jobs);
-  const locks = new RepositoryLocks(ctx, { ...deps, commands });
+  const setup = createSetup(commands, jobs);
+  const locks = new RepositoryLocks(ctx, { commands, link, cluster, node });
   return { restic: new JobRestic({ commands, locks, setup }), setup };
 }
 

@@ -57,7 +57,7 @@ export interface CommandDeps {
   readonly lockOwner: string;
   /** Returns the directory of the host for restic's cache, or null if its disk has no room. */
   readonly cacheDirectory: () => Promise<string | null>;
-  readonly timeouts?: Timeouts;
+  readonly timeouts?: Timeouts | undefined;
 }
 
 const TIMEOUTS: Timeouts = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_000 };

@@ -20,6 +20,6 @@ export function isUpdated(saved: readonly SavedContainer[], now: readonly SavedC
 /** True if somebody has updated the project on its new host. */
 export async function isUpdatedThere(ctx: Ctx, deps: MoveDeps, { node, bundle }: Plan): Promise<boolean> {
   const engine = deps.hosts.engineOf(node);
-  const { containers } = await observeContainers(ctx, { ...deps, engine }, bundle.project);
+  const { containers } = await observeContainers(ctx, { engine, records: deps.records }, bundle.project);
   return isUpdated(bundle.containers, containers);
 }

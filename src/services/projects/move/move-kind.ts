@@ -169,7 +169,10 @@ async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
   await savePlan(deps, { ...plan, phase: 'starting' });
   try {
     // A repeated step must not replace a file that a container there has mounted.
-    if ((await observeContainers(ctx, { ...deps, engine }, bundle.project)).containers.length === 0)
+    if (
+      (await observeContainers(ctx, { engine, records: deps.records }, bundle.project)).containers.length ===
+      0
+    )
       for (const path of mountedCopies) await copyPath(ctx, deps, node, path);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
     await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));

@@ -54,7 +54,7 @@ async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boole
   try {
     if (deps.records.isOfCluster(node)) {
       const engine = deps.hosts.engineOf(node);
-      const { containers } = await observeContainers(ctx, { ...deps, engine }, bundle.project);
+      const { containers } = await observeContainers(ctx, { engine, records: deps.records }, bundle.project);
       if (isUpdated(bundle.containers, containers)) return false;
       await removeProject(ctx, engine, { ...bundle, containers });
       // Another driver might delete data that both hosts share.

@@ -88,7 +88,11 @@ async function askPlugin(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: stri
 }
 
 async function surveyContainers(ctx: Ctx, { deps, bundle, engine, host }: Subject): Promise<Finding[]> {
-  const { containers: namesakes } = await observeContainers(ctx, { ...deps, engine }, bundle.project);
+  const { containers: namesakes } = await observeContainers(
+    ctx,
+    { engine, records: deps.records },
+    bundle.project,
+  );
   if (namesakes.length > 0)
     return [
       obstacle(
