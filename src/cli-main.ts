@@ -25,9 +25,11 @@ async function main(args: readonly string[]): Promise<number> {
   const { endWithDocker } = await import('./cli/docker-signals.js');
   endWithDocker(process.env['DOCKER_CLI_PLUGIN_SOCKET'] ?? '');
   const { runProgram } = await import('./cli/run.js');
+  const { loadCliExtensions } = await import('./services/list.js');
   return runProgram({
     args,
     env: process.env,
+    extensions: await loadCliExtensions(),
     version,
     isRoot: process.getuid?.() === 0,
     input: {

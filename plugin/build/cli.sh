@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds the command `docker openebs` in two forms: build/docker-openebs, a script for hosts with Node 20.12 or newer, and
-# build/docker-openebs-static, an executable that contains Node. Does nothing if its inputs have not changed.
+# build/docker-openebs-static, an executable that contains Node. Replaces neither unless the script has changed.
 # usage: cli.sh [script | static]     default: both
 . "$(dirname "$0")/../lib.sh"
 
@@ -12,10 +12,6 @@ static=$build/docker-openebs-static
 work=$build/cli
 
 [ -e "$top/node_modules/esbuild" ] || die 'the npm packages are not installed' 'run: npm ci'
-hash=$(hash_text "$node_version $(hash_of src package.json package-lock.json plugin/build/cli.sh)")
-
-is_built() { [ -x "$1" ] && [ "$(cat "$work/$(basename "$1").hash" 2>/dev/null)" = "$hash" ]; }
-
 # Bundles the page of the dashboard. The command gets its files as strings (src/cli/dashboard/command.ts).
 build_page() {
     PATH=$top/node_modules/.bin:$PATH esbuild "script=$top/src/cli/dashboard/page/main.tsx" "style=$top/src/cli/dashboard/page/style.css" \
@@ -30,19 +26,23 @@ END
 # The script is CommonJS: Node expects that of a file without a suffix, and an executable that contains Node supports nothing
 # else. build/package.json is needed because the repository's package.json declares ES modules.
 build_script() {
-    say 'cli: bundling src/cli'
     mkdir -p "$work"
     printf '{ "type": "commonjs" }\n' >"$build/package.json"
     build_page
+    # The index.ts of a service also names its parts for the plugin, which the command never loads. plugin/release/command-bundle.ts
+    # leaves out the same files.
+    set --
+    for part in "$top"/src/services/*/plugin.ts "$top"/src/services/*/boot.ts "$top"/src/services/*/settings.ts; do
+        if [ -e "$part" ]; then set -- "$@" "--external:$part"; fi
+    done
     # dynamic-import=false: puts modules that are loaded later into the same file, because an executable that contains Node has
     # no import().
-    PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" --bundle --platform=node --target=node18 --format=cjs \
+    PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" "$@" --bundle --platform=node --target=node18 --format=cjs \
         --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" \
         --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--outfile=$work/docker-openebs" ||
-        die 'esbuild cannot bundle src/cli' 'see the messages above'
+        die 'esbuild cannot bundle the command' 'see the messages above'
     chmod 755 "$work/docker-openebs"
-    mv "$work/docker-openebs" "$script"
-    printf '%s\n' "$hash" >"$work/docker-openebs.hash"
+    cmp -s "$work/docker-openebs" "$script" || mv "$work/docker-openebs" "$script"
 }
 
 # Adds the script to a copy of Node, which then runs it (Node's "single executable applications").
@@ -73,10 +73,13 @@ END
     printf '%s\n' "$hash" >"$work/docker-openebs-static.hash"
 }
 
-is_built "$script" || build_script
+# Bundling takes less time than finding out whether one of its inputs has changed.
+build_script
+hash=$(hash_text "$node_version $(sha256sum <"$script") $(hash_of package-lock.json plugin/build/cli.sh)")
+is_built() { [ -x "$static" ] && [ "$(cat "$work/docker-openebs-static.hash" 2>/dev/null)" = "$hash" ]; }
 case $kind in
 script) ;;
-both | static) is_built "$static" || build_static ;;
+both | static) is_built || build_static ;;
 *) die "cli.sh does not support '$kind'" 'usage: cli.sh [script | static]' ;;
 esac
 say "cli: ready in $shown_build/ (version $version)"

@@ -99,7 +99,7 @@ mkdir -p "$app"
 # `make check` checks the types, which takes several times as long as the translation.
 (cd "$top" && node_modules/.bin/node node_modules/typescript/bin/tsc -p tsconfig.json --noCheck --sourceMap false --outDir "$app/dist") ||
     die 'src/ does not compile' 'see the messages above, or run: make check'
-rm -rf "$app/dist/cli"
+rm -rf "$app/dist/cli" "$app/dist/cli-main.js" "$app"/dist/services/*/cli
 [ -e "$app/dist/main.js" ] || die 'src/main.ts, the entry point of the plugin, is missing'
 
 cp "$node" "$build/plugin.new/rootfs/usr/bin/node"

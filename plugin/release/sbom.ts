@@ -5,8 +5,8 @@
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildSync } from 'esbuild';
 import { z } from 'zod';
+import { bundleCommand, COMMAND_ENTRY, PAGE_ENTRIES } from './command-bundle.ts';
 
 interface Component {
   readonly type: 'library' | 'application';
@@ -95,18 +95,8 @@ function programPackages(tree: string): Component[] {
   );
 }
 
-/** The command is one bundled file, so only the bundler knows its packages. The entry points are those of plugin/build/cli.sh. */
 function commandPackages(): Component[] {
-  const { metafile } = buildSync({
-    absWorkingDir: TOP,
-    entryPoints: ['src/cli-main.ts', 'src/cli/dashboard/page/main.tsx', 'src/cli/dashboard/page/style.css'],
-    bundle: true,
-    platform: 'node',
-    metafile: true,
-    outdir: 'unused',
-    write: false,
-  });
-  const paths = Object.keys(metafile.inputs).flatMap(
+  const paths = bundleCommand([COMMAND_ENTRY, ...PAGE_ENTRIES]).files.flatMap(
     (file) => /node_modules\/(?:.*\/node_modules\/)?(?:@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? [],
   );
   return [nodeComponent()].concat([...new Set(paths)].map((path) => npmComponent(path, lockedPackage(path))));

@@ -6,7 +6,7 @@ import { askSocket, notListening, type SocketRequest } from './socket-request.js
 import { exitCodes, Failure } from './command.js';
 import { needsGroup, needsRoot } from './sudo.js';
 import { explainUnreachable, PluginStarting, type SocketSituation } from './unreachable.js';
-import { type AdminCall, type AdminClient, adminClientOf } from './clients.js';
+import type { AdminCall, SendCall } from './clients.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
@@ -28,10 +28,10 @@ export interface ClientSituation extends SocketSituation {
 }
 
 /**
- * Creates the client.
+ * Returns the function behind an `AdminClient`.
  * @param usualMs the time limit of requests that set none
  */
-export function createAdminClient(situation: ClientSituation, usualMs = TIMEOUT_MS): AdminClient {
+export function createSender(situation: ClientSituation, usualMs = TIMEOUT_MS): SendCall {
   const { socketPath, sudoLine = 'sudo docker openebs ...' } = situation;
   const waitsUntilMs = performance.now() + START_WAIT_MS;
 
@@ -64,7 +64,7 @@ export function createAdminClient(situation: ClientSituation, usualMs = TIMEOUT_
     throw failureFrom(request, socketPath, answer, sudoLine);
   }
 
-  return adminClientOf((call) => ask(requestOf(call), call.timeoutMs));
+  return (call) => ask(requestOf(call), call.timeoutMs);
 }
 
 /** Puts the fields that the path names into it, and the others into the body or the query. */

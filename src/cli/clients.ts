@@ -2,22 +2,31 @@
 import type { AnswerOf, InputOf, PathOf } from '../admin/contract.js';
 import type { Method } from '../admin/route.js';
 
-/** `timeoutMs` limits the whole exchange. A caller can leave out an input that has no required field. */
-type Arguments<Fields> =
-  Record<string, never> extends Fields
-    ? [input?: Fields, timeoutMs?: number]
-    : [input: Fields, timeoutMs?: number];
+/** `timeoutMs` limits the whole exchange. */
+type Caller<RouteMethod extends Method> = <Path extends PathOf<RouteMethod>>(
+  path: Path,
+  input: InputOf<RouteMethod, Path>,
+  timeoutMs?: number,
+) => Promise<AnswerOf<RouteMethod, Path>>;
 
-type Caller<RouteMethod extends Method> = <RoutePath extends PathOf<RouteMethod>>(
-  path: RoutePath,
-  ...rest: Arguments<InputOf<RouteMethod, RoutePath>>
-) => Promise<AnswerOf<RouteMethod, RoutePath>>;
+/** The paths of the GET routes that need no input. */
+export type PlainPath = {
+  [Path in PathOf<'GET'>]: Record<string, never> extends InputOf<'GET', Path> ? Path : never;
+}[PathOf<'GET'>];
 
 /** The admin socket of the plugin. Each call rejects with a Failure. */
 export interface AdminClient {
-  readonly get: Caller<'GET'>;
+  readonly get: Caller<'GET'> & (<Path extends PlainPath>(path: Path) => Promise<AnswerOf<'GET', Path>>);
   readonly post: Caller<'POST'>;
   readonly remove: Caller<'DELETE'>;
+}
+
+/** For a report that can do without this answer. Resolves to undefined if the request fails. */
+export function getIfAnswered<Path extends PlainPath>(
+  admin: AdminClient,
+  path: Path,
+): Promise<AnswerOf<'GET', Path> | undefined> {
+  return admin.get(path).catch(() => undefined);
 }
 
 /** One call of an `AdminClient`. */
@@ -29,8 +38,11 @@ export interface AdminCall {
   readonly timeoutMs: number | undefined;
 }
 
+/** Resolves to the answer. */
+export type SendCall = (call: AdminCall) => Promise<unknown>;
+
 /** Gives the types of the routes to a function that sends calls. */
-export function adminClientOf(send: (call: AdminCall) => Promise<unknown>): AdminClient {
+export function adminClientOf(send: SendCall): AdminClient {
   const caller =
     (method: Method) =>
     (path: string, input = {}, timeoutMs?: number) =>

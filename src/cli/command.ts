@@ -1,5 +1,6 @@
 /** What the code of a command gets, and what it returns or throws. */
 import type { AdminClient, Engine } from './clients.js';
+import type { ServiceViews } from './service-views.js';
 
 /** The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts. */
 export type Run<Options = unknown> = (call: Call<Options>, context: CommandContext) => Promise<Output>;
@@ -63,6 +64,7 @@ export interface CommandContext extends ProcessContext {
   readonly engine: Engine;
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
+  readonly services: readonly ServiceViews[];
 }
 
 /** The exit codes of the program, which the help lists. */

@@ -3,17 +3,14 @@ import type { AnswerOf } from '../admin/contract.js';
 import type { NodeMessage } from '../admin/messages.js';
 import type { NodeChange } from '../cluster/requests/nodes.js';
 import { quote } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
-import { followMove } from './operations.js';
 import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
 import { waitFor } from './wait.js';
 
-interface DrainOptions {
+export interface DrainOptions {
   readonly undo: boolean;
-  readonly move: boolean;
-  readonly restart: boolean;
 }
 
 interface RemoveOptions {
@@ -32,12 +29,8 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
 
 /** Runs `node drain`. */
 export const drainNode: Run<DrainOptions> = async (call, context) => {
-  const { move, restart, undo } = call.options;
-  if (undo && move) throw new Failure(exitCodes.usage, '--undo moves no volumes: leave out --move');
-  if (restart && !move) throw new Failure(exitCodes.usage, '--restart needs --move');
   const found = await resolveNode(context, call.names[0] ?? '');
-  if (move) return drainAndMove(context, found, restart);
-  const drained = !undo;
+  const drained = !call.options.undo;
   const notes = drained ? await warnOfFewerVoters(context, found) : [];
   const document = await changeSettings(context, found, { drained });
   const text = drained
@@ -46,34 +39,11 @@ export const drainNode: Run<DrainOptions> = async (call, context) => {
   return { document, text: `host ${found.shown} ${text}\n`, notes };
 };
 
-/** The plugin moves the volumes, so they do not need this command to go on. */
-async function drainAndMove(context: CommandContext, found: FoundNode, restart: boolean): Promise<Output> {
-  const { node, nodes, shown } = found;
-  if (node.state === 'unavailable' || node.isStopped === true)
-    throw new Failure(
-      exitCodes.failed,
-      `the volumes of host ${shown} cannot be moved, because its plugin does not run: bring it back, or restore them from backups`,
-    );
-  if (nodes.every((other) => other === node || other.drained))
-    throw new Failure(
-      exitCodes.failed,
-      `the volumes of host ${shown} cannot be moved, because the cluster has no other host that is not drained: let one join`,
-    );
-  if (!node.drained) {
-    for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
-    await changeSettings(context, found, { drained: true });
-  }
-  const { id } = await context.admin.post('/v1/drains', { node: node.id, restart });
-  const drain = await followMove(context, id);
-  return {
-    document: drain,
-    text: `host ${shown} is drained, and stores no volumes\n`,
-    notes: drain.remark === '' ? [] : drain.remark.split('\n'),
-  };
-}
-
 /** Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures. */
-async function warnOfFewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode): Promise<string[]> {
+export async function warnOfFewerVoters(
+  { admin }: CommandContext,
+  { node, nodes }: FoundNode,
+): Promise<string[]> {
   const { formation } = await admin.get('/v1/cluster');
   if (formation === undefined) return [];
   const before = votersFor(formation.voters, nodes);
@@ -122,7 +92,7 @@ interface NodeSettings extends Pick<AnswerOf<'POST', '/v1/nodes/:node/settings'>
   readonly node: string;
 }
 
-async function changeSettings(
+export async function changeSettings(
   { admin }: CommandContext,
   { node }: FoundNode,
   request: NodeChange,
@@ -131,7 +101,7 @@ async function changeSettings(
   return { node: node.id, labels, drained };
 }
 
-interface FoundNode {
+export interface FoundNode {
   readonly node: NodeMessage;
   /** Its name for messages. */
   readonly shown: string;
@@ -144,7 +114,7 @@ interface FoundNode {
  * @param name an ID or a host name, as typed
  * @throws Failure unless exactly one node matches
  */
-async function resolveNode(context: CommandContext, name: string): Promise<FoundNode> {
+export async function resolveNode(context: CommandContext, name: string): Promise<FoundNode> {
   const { nodes } = await askNodes(context);
   const node = findNode(nodes, name);
   if (node instanceof Failure) throw node;

@@ -1,6 +1,6 @@
 /** Runs one command line and returns its exit code. */
-import type { AdminClient } from './clients.js';
-import { createAdminClient, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
+import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
+import { adminClientOf, type Engine, type SendCall } from './clients.js';
 import { isReadOnlyCall } from './command-line/declaration.js';
 import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
@@ -11,7 +11,9 @@ import {
   engineEndpoint,
   splitGlobals,
 } from './command-line/docker-globals.js';
+import { commandTableOf } from './commands/all.js';
 import { createEngine } from './engine-client.js';
+import type { CliExtension } from './extension.js';
 import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
 import { requireOwnEngine } from './own-host.js';
@@ -22,6 +24,8 @@ export interface Program extends ProcessContext {
   /** As docker passes them to a plugin: with docker's own flags before the name of the plugin. */
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string | undefined>>;
+  /** Those of the services, in the order of their list. */
+  readonly extensions: readonly CliExtension[];
 }
 
 /** Completion gives up after this time, because the user waits after pressing Tab. */
@@ -49,14 +53,27 @@ export async function runProgram(program: Program): Promise<ExitCode> {
 async function run(program: Program): Promise<ExitCode> {
   const { globals, rest } = splitGlobals(program.args);
   const [first = '', ...more] = rest;
+  const table = commandTableOf(program.extensions);
   if (first.startsWith('__complete')) {
-    const get: AdminClient['get'] = async (path, ...input) =>
-      (await createContext(program, globals, socketOf(more), COMPLETION_MS)).admin.get(path, ...input);
-    await program.print(await complete(more, { get }));
+    // Most completions need no plugin, so only a request looks for it.
+    const admin = adminClientOf(async (call) =>
+      (await locatePlugin(program, globals, socketOf(more), COMPLETION_MS)).send(call),
+    );
+    await program.print(await complete(table, more, admin));
     return exitCodes.ok;
   }
-  if (first === 'compose') return answerCompose(program, more);
-  const parsed = parseCommandLine(rest);
+  const hidden = program.extensions.flatMap(({ hiddenCommands = {} }) => Object.entries(hiddenCommands));
+  const loadHidden = new Map(hidden).get(first);
+  if (loadHidden) {
+    const runHidden = await loadHidden();
+    return runHidden({
+      args: more,
+      env: program.env,
+      print: (text) => program.print(text),
+      connect: (given) => createContext(program, given),
+    });
+  }
+  const parsed = parseCommandLine(table, rest);
   if (parsed.kind === 'help') {
     await program.print(parsed.text);
     return exitCodes.ok;
@@ -78,34 +95,31 @@ async function run(program: Program): Promise<ExitCode> {
   return output.exitCode ?? exitCodes.ok;
 }
 
-/** Runs the provider service. Compose does not pass docker's own flags on, so they come from its command line. */
-async function answerCompose(program: Program, args: readonly string[]): Promise<ExitCode> {
-  const { findCompose, readComposeCall } = await import('../services/projects/cli/compose-call.js');
-  const { runProvider } = await import('../services/projects/cli/provider.js');
-  const compose = await findCompose();
-  const connect = () => createContext(program, splitGlobals(compose?.args ?? []).globals);
-  return runProvider(
-    args,
-    { print: program.print.bind(program), connect },
-    compose && readComposeCall(compose, program.env),
-  );
+/** @throws Failure as `locatePlugin` does */
+async function createContext(
+  program: Program,
+  globals: DockerGlobals,
+  givenSocket?: string,
+): Promise<CommandContext> {
+  const { engine, send } = await locatePlugin(program, globals, givenSocket);
+  const dockerConfig = configFolder(globals, program.env);
+  return { ...program, engine, dockerConfig, admin: adminClientOf(send), services: program.extensions };
 }
 
 /**
  * @param givenSocket the value of `--socket`, which names the plugin whatever engine docker uses
  * @throws Failure if docker uses the engine of another host
  */
-async function createContext(
+async function locatePlugin(
   program: Program,
   globals: DockerGlobals,
   givenSocket?: string,
   timeoutMs?: number,
-): Promise<CommandContext> {
+): Promise<{ readonly engine: Engine; readonly send: SendCall }> {
   const isGiven = givenSocket !== undefined;
   const chosen = createEngine(engineEndpoint(globals, program.env));
   const engine = isGiven ? chosen : await requireOwnEngine(chosen);
   const socketPath = givenSocket ?? (program.isRoot ? DEFAULT_SOCKET : READ_ONLY_SOCKET);
   const sudoLine = withSudo(splitGlobals(program.args).rest);
-  const admin = createAdminClient({ socketPath, isGiven, engine, sudoLine }, timeoutMs);
-  return { ...program, engine, dockerConfig: configFolder(globals, program.env), admin };
+  return { engine, send: createSender({ socketPath, isGiven, engine, sudoLine }, timeoutMs) };
 }

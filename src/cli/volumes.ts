@@ -4,7 +4,8 @@ import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { type InspectOptions, notFound, forEachName, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
-import { facts, size, span, table } from './output/table.js';
+import { facts, size, table } from './output/table.js';
+import type { ServiceViews, VolumeColumn } from './service-views.js';
 import { deletedTable } from './trash.js';
 
 interface ListOptions {
@@ -25,7 +26,9 @@ export const listVolumes: Run<ListOptions> = async (call, context) => {
   return {
     document: { volumes: found },
     items: found,
-    text: call.options.quiet ? found.map(({ name }) => `${name}\n`).join('') : table(heads, found.map(row)),
+    text: call.options.quiet
+      ? found.map(({ name }) => `${name}\n`).join('')
+      : volumeTable(found, context.services),
     notes:
       problem === null || call.options.quiet
         ? []
@@ -52,7 +55,7 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   const found = call.names.map(
     (name) => volumes.find((volume) => volume.name === name) ?? notFound('volume', name, names),
   );
-  return showFound(call, found, details);
+  return showFound(call, found, (volume) => details(volume, context.services));
 };
 
 /** Runs `volume forget`. */
@@ -99,28 +102,30 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
     given.every(({ key }) => given.some((other) => other.key === key && other.matches(volume)));
 }
 
-const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'LAST BACKUP', 'PROBLEM'];
 const MAX_ERROR_LENGTH = 60;
 
-function row({ name, status }: Volume): readonly string[] {
+function volumeTable(volumes: readonly Volume[], services: readonly ServiceViews[]): string {
+  const columns = services.flatMap(({ volumeColumns = [] }) => volumeColumns);
+  const titles = columns.map(({ title }) => title);
+  const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', ...titles, 'PROBLEM'];
+  return table(
+    heads,
+    volumes.map((volume) => row(volume, columns)),
+  );
+}
+
+function row(volume: Volume, columns: readonly VolumeColumn[]): readonly string[] {
+  const { name, status } = volume;
   const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
   const { attachedHost = status.attachedTo ?? '' } = status;
   const sizes = [shownSize(sizeBytes), shownSize(usedBytes)];
-  return [name, state, ...sizes, fs, placeOf(status), attachedHost, describeBackup(status), shorten(error)];
+  const texts = columns.map(({ textOf }) => textOf(volume));
+  return [name, state, ...sizes, fs, placeOf(status), attachedHost, ...texts, shorten(error)];
 }
 
 /** No host stores a volume in a Ceph pool. */
 function placeOf({ node, host = node, pool }: Volume['status']): string {
   return host === '' && pool !== undefined ? `pool ${pool}` : (host ?? '');
-}
-
-/** For example `3 h ago`, `none`, or `2 d ago (overdue)`. */
-function describeBackup({ lastBackupAt, backupProblems: [problem] = [] }: Volume['status']): string {
-  const age =
-    lastBackupAt === undefined
-      ? 'none'
-      : `${span(Math.max(0, Date.now() - Date.parse(lastBackupAt)) / 1000)} ago`;
-  return problem === undefined ? age : `${age} (${problem.kind})`;
 }
 
 function shownSize(bytes: number | null | undefined): string {
@@ -131,24 +136,8 @@ function shorten(text: string): string {
   return text.length > MAX_ERROR_LENGTH ? `${text.slice(0, MAX_ERROR_LENGTH).trimEnd()}...` : text;
 }
 
-function describeSnapshots({ snapshots, lastSnapshot = '', lastSnapshotAt = '' }: Volume['status']): string {
-  return snapshots === undefined
-    ? ''
-    : `${String(snapshots)}; the last one is ${lastSnapshot} (${lastSnapshotAt})`;
-}
-
-function backupFacts(status: Volume['status']): [string, string | undefined][] {
-  return [
-    ['backup schedule', status.backupSchedule],
-    ['backup repository', status.backupRepository],
-    ['verify schedule', status.backupVerification],
-    ['last backup', status.lastBackupAt],
-    ['verified', status.backupVerifiedAt],
-    ['backup problem', status.backupProblems?.map(({ text }) => text).join('. Also, ')],
-  ];
-}
-
-function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume): string {
+function details(volume: Volume, services: readonly ServiceViews[]): string {
+  const { name, usedBytes, hostMountpoint, createdAt, status } = volume;
   const { attachedHost = status.attachedTo, mountsHere } = status;
   return facts([
     ['name', name],
@@ -160,10 +149,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['used', shownSize(status.usedBytes)],
     ['free', shownSize(status.freeBytes)],
     ['on disk', shownSize(usedBytes)],
-    ['snapshots', describeSnapshots(status)],
-    ['schedule', status.snapshotSchedule],
-    ['skipped', status.skippedSnapshot],
-    ...backupFacts(status),
+    ...services.flatMap(({ volumeFacts }) => volumeFacts?.(volume) ?? []),
     ['file system', status.fs],
     ['created', createdAt],
     ['from', status.from],

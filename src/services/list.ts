@@ -1,3 +1,4 @@
+import type { CliExtension } from '../cli/extension.js';
 import type { Service } from './service.js';
 
 /** The only place that names the services. Each may build on those before it. */
@@ -11,4 +12,10 @@ export async function loadServices(): Promise<Service[]> {
     import('./failover/index.js'),
   ]);
   return modules.map(({ service }) => service);
+}
+
+/** Loads what the services add to the command. */
+export async function loadCliExtensions(): Promise<CliExtension[]> {
+  const parts = (await loadServices()).flatMap((service) => service.cli?.() ?? []);
+  return (await Promise.all(parts)).map(({ cli }) => cli);
 }

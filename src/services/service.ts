@@ -1,5 +1,6 @@
 /** What a service gives to the rest of the program. README.md in this folder shows how to add one. */
 import type { AdminRoute } from '../admin/route.js';
+import type { CliExtension } from '../cli/extension.js';
 import type { Setting } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
@@ -21,6 +22,8 @@ export interface Service {
   /** config.json declares them to Docker. An invalid value makes `docker plugin enable` fail. */
   readonly settings?: () => Promise<{ readonly settings: readonly Setting<unknown>[] }>;
   readonly plugin: () => Promise<{ readonly plugin: ServicePlugin }>;
+  /** The only part that is bundled into the command. */
+  readonly cli?: () => Promise<{ readonly cli: CliExtension }>;
 }
 
 /**

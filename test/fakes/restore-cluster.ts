@@ -16,6 +16,7 @@ import type { Job } from '../../src/dataplane/jobs/jobs.js';
 import type { VolumeMetadata } from '../../src/docker/client.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
+import { commandTable } from '../support/commands.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';
@@ -89,7 +90,7 @@ export class RestoreCluster extends UndoCluster {
   /** Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the user types that. */
   async restore(words: string, answer?: string): Promise<Output> {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
-    const parsed = parseCommandLine(['backup', 'restore', ...words.split(' ')]);
+    const parsed = parseCommandLine(commandTable, ['backup', 'restore', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
     const admin = adminClientOf(async ({ path, input }) =>
       path === '/v1/operations'

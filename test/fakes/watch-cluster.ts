@@ -4,14 +4,12 @@ import { type BackupWatch, buildBackupWatch } from '../../src/services/backups/w
 import { Notifications } from '../../src/cluster/notifications/notifications.js';
 import type { VerificationRequest } from '../../src/services/backups/watch/verification.js';
 import { backupFindings } from '../../src/services/backups/cli/status.js';
-import type { Documents } from '../../src/cli/status/finding.js';
 import type { Ctx } from '../../src/context.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { type OperationRecord, records } from '../../src/cluster/state/records.js';
 import { updateVolume } from '../../src/volumes/requests/update.js';
-import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
 import { DISK_BYTES } from './pool.js';
@@ -76,9 +74,9 @@ export class WatchCluster extends UndoCluster {
   /** Returns what `status` says about backups on the host that does not store `db`. */
   async findings(): Promise<string[]> {
     await this.on('two', ({ deps }) => deps.records.fetch(ctx, 'db'));
-    const volumes = { volumes: this.plugin('two').service.inspectAll() };
-    const notifications = { notifications: await this.notifications.list(ctx) };
-    const found = backupFindings(stub<Documents>({ volumes, notifications }));
+    const volumes = this.plugin('two').service.inspectAll();
+    const notifications = await this.notifications.list(ctx);
+    const found = backupFindings(volumes, notifications);
     return Array.from(found, ({ object, what }) => `${object}: ${what}`);
   }
 

@@ -126,6 +126,7 @@ async function runRaw(...args: string[]): Promise<Ran> {
     // Does not use the engine of this machine.
     env: { HOME: folder, DOCKER_HOST: `unix://${folder}/no-engine.sock` },
     version: '0.1.0',
+    extensions: [],
     isRoot: true,
     input: { isTerminal: false, readLine: () => Promise.resolve(null) },
     print(text) {
@@ -180,9 +181,9 @@ describe('docker openebs volume', () => {
     expect(await run('volume', 'ls')).toEqual({
       code: 0,
       out:
-        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   LAST BACKUP   PROBLEM\n' +
-        'db     ready   10 GiB   3 MiB   ext4   a                       none          its data is gone\n' +
-        'web    ready   10 GiB           xfs    a         b             none\n',
+        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   PROBLEM\n' +
+        'db     ready   10 GiB   3 MiB   ext4   a                       its data is gone\n' +
+        'web    ready   10 GiB           xfs    a         b\n',
       err: '',
     });
     expect(await json('volume', 'ls')).toMatchObject({ volumes: [{ name: 'db' }, { name: 'web' }] });

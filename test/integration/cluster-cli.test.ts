@@ -7,6 +7,7 @@ import type { ClusterMessage, FormationMessage } from '../../src/admin/messages.
 import type { Input } from '../../src/cli/command.js';
 import { runProgram } from '../../src/cli/run.js';
 import { type AdminSocket, refusal, type Route, startAdminSocket } from '../fakes/admin-socket.js';
+import { extensions } from '../support/commands.js';
 
 let folder: string;
 let plugin: AdminSocket;
@@ -99,6 +100,7 @@ async function runWith(input: Input, ...args: string[]): Promise<Ran> {
     // Does not use the engine of this machine.
     env: { HOME: folder, DOCKER_HOST: `unix://${folder}/no-engine.sock` },
     version: '0.1.0',
+    extensions,
     isRoot: true,
     input,
     print(text) {

@@ -5,7 +5,8 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { AdminApi } from '../../src/admin/router.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
-import { createAdminClient } from '../../src/cli/admin-client.js';
+import { createSender } from '../../src/cli/admin-client.js';
+import { adminClientOf } from '../../src/cli/clients.js';
 import { createEngine } from '../../src/cli/engine-client.js';
 import { askSocket, type SocketRequest } from '../../src/cli/socket-request.js';
 import { AppError } from '../../src/errors.js';
@@ -180,12 +181,14 @@ it("follows the group and the mode of Docker's socket", async () => {
 
 it('answers only while the engine is known to have no authorization plugin', async () => {
   const engine = createEngine(`unix://${engineSocket}`);
-  const client = createAdminClient({
-    socketPath,
-    isGiven: false,
-    engine,
-    sudoLine: 'sudo docker openebs status',
-  });
+  const client = adminClientOf(
+    createSender({
+      socketPath,
+      isGiven: false,
+      engine,
+      sudoLine: 'sudo docker openebs status',
+    }),
+  );
   await expect(client.get('/v1/health')).resolves.toMatchObject({ node: 'n1' });
   authorizationPlugins = () => Promise.resolve(['opa']);
   await expect(client.get('/v1/health')).rejects.toThrow(

@@ -47,7 +47,7 @@ test('the dashboard listens on 127.0.0.1, and shows the volumes only to the owne
   expect(await get('/api/overview')).toContain('incomplete or has expired');
   expect(JSON.parse(await get('/api/overview', secret))).toMatchObject({
     hosts: [{ name: 'cli' }],
-    volumes: [{ name: 'db', fallback: 'none' }, { name: 'web' }],
+    volumes: [{ name: 'db', fallback: null }, { name: 'web' }],
     projects: [],
   });
   await dashboard.stop();

@@ -9,9 +9,7 @@ import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { globalOptions, isReadOnlyCall } from '../../src/cli/command-line/declaration.js';
 import { termOfOption, usageOf } from '../../src/cli/command-line/help.js';
-import { commandNamed } from '../../src/cli/command-line/lookup.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
-import { commands } from '../../src/cli/commands/all.js';
 import { parseConfig, settings } from '../../src/config/config.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMetrics, type MetricsSource } from '../../src/registrator/metrics.js';
@@ -22,6 +20,7 @@ import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
 import { settings as registratorSettings } from '../../src/registrator/standalone/setting-table.js';
 import { optionTable } from '../../src/config/volume-options/options.js';
+import { commands, commandTable } from '../support/commands.js';
 import { stub } from '../support/stub.js';
 import { loadPlugins } from '../support/services.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
@@ -289,16 +288,16 @@ function wordsOf(line: string): string[] {
 function needsRoot(line: string): boolean {
   const words = wordsOf(line);
   // A text may name a command without the arguments that the parser demands.
-  const named = [3, 2, 1].map((length) => commandNamed(words.slice(0, length))).find(Boolean);
+  const named = [3, 2, 1].map((length) => commandTable.find(words.slice(0, length))).find(Boolean);
   if (typeof named?.isReadOnly !== 'function') return named !== undefined && !named.isReadOnly;
-  const parsed = parseCommandLine(words);
+  const parsed = parseCommandLine(commandTable, words);
   return parsed.kind === 'call' && !isReadOnlyCall(parsed.command, parsed.call);
 }
 
 /** True if the parser rejects these arguments of `docker openebs`. */
 function isRefused(line: string): boolean {
   try {
-    parseCommandLine(wordsOf(line));
+    parseCommandLine(commandTable, wordsOf(line));
     return false;
   } catch (reason) {
     // A command without its arguments is correct: the text only names it. So is one whose inserted value is unknown here.

@@ -4,7 +4,7 @@
  */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { commands } from '../../src/cli/commands/all.js';
+import { commands } from '../support/commands.js';
 
 const [, productSection = '', codeSection = ''] = readFileSync('docs/glossary.md', 'utf8').split(/^## /m);
 
@@ -27,13 +27,13 @@ const plain = new Set(
 
 /** Column headings, the labels of `facts`, and the titles of the dashboard. */
 const labelPatterns = [
-  /(?<=(?:table\(\s*|heads = )\[[^\]]*)'([A-Z ]+)'/g,
+  /(?<=(?:table\(\s*|[hH]eads = )\[[^\]]*)'([A-Z ]+)'/g,
   /(?<=(?:facts\(|return )\[[^;]*)\['([\w ]+)', /g,
   /\btitle(?:: '|=")([\w ]{1,25})['"]/g,
 ];
 
 it('defines each word of a heading, a label or a command that is not plain English', () => {
-  const sources = globSync('src/cli/**/*.{ts,tsx}').map((file) => readFileSync(file, 'utf8'));
+  const sources = globSync('src/**/cli/**/*.{ts,tsx}').map((file) => readFileSync(file, 'utf8'));
   const labels = labelPatterns.flatMap((pattern) => {
     const found = sources.flatMap((source) =>
       Array.from(source.matchAll(pattern), ([, label = '']) => label),

@@ -4,8 +4,8 @@
  */
 import * as commander from 'commander';
 import type { AdminClient } from '../clients.js';
+import type { CommandTable } from './command-table.js';
 import { argumentAt, commonOptions, globalOptions, longFormOf, type OptionTable } from './declaration.js';
-import { acceptedWordsAfter, commandNamed, wordsAfter } from './lookup.js';
 import { toCommanderOption } from './parser.js';
 import type { ValueType } from './values.js';
 
@@ -21,9 +21,9 @@ type Candidate = readonly [text: string, description: string];
  * Returns the candidates for the last word, in the format of cobra.
  * @param typed all typed words; the last one is unfinished and may be empty
  */
-export async function complete(typed: readonly string[], admin: Admin): Promise<string> {
+export async function complete(table: CommandTable, typed: readonly string[], admin: Admin): Promise<string> {
   const beginning = typed.at(-1) ?? '';
-  const candidates = await candidatesFor(typed.slice(0, -1), beginning, admin);
+  const candidates = await candidatesFor(table, typed.slice(0, -1), beginning, admin);
   if (candidates === 'files') return FILES;
   const lines = candidates
     .filter(([text]) => text.startsWith(beginning))
@@ -38,18 +38,19 @@ export function socketOf(typed: readonly string[]): string | undefined {
 }
 
 async function candidatesFor(
+  table: CommandTable,
   typed: readonly string[],
   beginning: string,
   admin: Admin,
 ): Promise<readonly Candidate[] | 'files'> {
   const line = takeOptions(commonOptions, typed).rest;
-  const words = commandWordsOf(line);
-  const command = commandNamed(words);
+  const words = commandWordsOf(table, line);
+  const command = table.find(words);
   const options = { ...command?.options, ...globalOptions };
   const open = typeOfValueAfter(typed.at(-1), options);
   if (open !== undefined) return open === commonOptions.socket.type ? 'files' : valuesFor(open, admin);
   const given = takeOptions(options, line.slice(words.length)).rest.filter((word) => !word.startsWith('-'));
-  const subcommands = given.length === 0 ? subcommandsAfter(words) : [];
+  const subcommands = given.length === 0 ? subcommandsAfter(table, words) : [];
   if (command === undefined) return subcommands;
   if (beginning.startsWith('-'))
     return Object.entries(options).map(([field, { description }]) => [longFormOf(field), description]);
@@ -73,8 +74,8 @@ function takeOptions(options: OptionTable, typed: readonly string[]): SplitLine 
 }
 
 /** Returns the words at the start of a line that name a command or a group. */
-function commandWordsOf(line: readonly string[]): readonly string[] {
-  const end = line.findIndex((word, index) => !acceptedWordsAfter(line.slice(0, index)).includes(word));
+function commandWordsOf(table: CommandTable, line: readonly string[]): readonly string[] {
+  const end = line.findIndex((word, index) => !table.acceptedWordsAfter(line.slice(0, index)).includes(word));
   return end < 0 ? line : line.slice(0, end);
 }
 
@@ -85,11 +86,11 @@ function typeOfValueAfter(word: string | undefined, options: OptionTable): Value
   return found?.[1].type;
 }
 
-function subcommandsAfter(words: readonly string[]): Candidate[] {
-  return wordsAfter(words).map((word) => {
+function subcommandsAfter(table: CommandTable, words: readonly string[]): Candidate[] {
+  return table.wordsAfter(words).map((word) => {
     const longer = [...words, word];
-    const isGroup = wordsAfter(longer).length > 0;
-    return [word, isGroup ? '' : (commandNamed(longer)?.summary ?? '')];
+    const isGroup = table.wordsAfter(longer).length > 0;
+    return [word, isGroup ? '' : (table.find(longer)?.summary ?? '')];
   });
 }
 

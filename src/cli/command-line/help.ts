@@ -1,6 +1,6 @@
 /** Lays out the help as docker does. The layout of commander would list only the first word of each command. */
-import { sections } from '../commands/all.js';
 import { facts } from '../output/table.js';
+import { beginsWith, type CommandTable } from './command-table.js';
 import {
   type Argument,
   type Command,
@@ -10,7 +10,6 @@ import {
   type Option,
   type OptionTable,
 } from './declaration.js';
-import { beginsWith, commandNamed } from './lookup.js';
 
 const DOCKER_COMMANDS = `Docker's own commands create volumes and run containers:\n${facts([
   ['  docker volume create -d openebs -o size=10G NAME', 'Create a volume'],
@@ -18,9 +17,9 @@ const DOCKER_COMMANDS = `Docker's own commands create volumes and run containers
 ])}`;
 
 /** Returns the help of a command, of a group such as `volume`, or of all commands if `words` is empty. */
-export function helpOf(words: readonly string[]): string {
-  const command = commandNamed(words);
-  return command === undefined ? helpOfGroup(words) : helpOfCommand(command);
+export function helpOf(table: CommandTable, words: readonly string[]): string {
+  const command = table.find(words);
+  return command === undefined ? helpOfGroup(table, words) : helpOfCommand(command);
 }
 
 /** Returns how a command is called, for example `volume inspect [OPTIONS] NAME...`. */
@@ -47,7 +46,7 @@ function termOfArgument({ type, isOptional, isRepeated }: Argument): string {
   return isOptional === true ? `[${term}]` : term;
 }
 
-function helpOfGroup(words: readonly string[]): string {
+function helpOfGroup({ sections }: CommandTable, words: readonly string[]): string {
   const lists = sections.flatMap(({ title, commands }) => {
     const shown = commands.filter(({ name }) => beginsWith(name, words));
     return shown.length === 0 ? [] : [`${title}:\n${commandRows(shown)}`];

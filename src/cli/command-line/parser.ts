@@ -2,6 +2,7 @@
 import * as commander from 'commander';
 import { nearest, quote } from '../../lib/text.js';
 import { type Call, exitCodes, Failure } from '../command.js';
+import type { CommandTable } from './command-table.js';
 import {
   argumentAt,
   type Command,
@@ -13,7 +14,6 @@ import {
   type OptionTable,
 } from './declaration.js';
 import { helpOf } from './help.js';
-import { acceptedWordsAfter, commandNamed, wordsAfter } from './lookup.js';
 import type { ValueType } from './values.js';
 
 /** What a command line asks for. */
@@ -28,9 +28,9 @@ const DOCKER_VOLUME_COMMANDS = ['create', 'prune'];
  * Finds the command that the arguments name, and checks and converts its options.
  * @throws Failure `usage` that says what is allowed
  */
-export function parseCommandLine(args: readonly string[]): Parsed {
+export function parseCommandLine(table: CommandTable, args: readonly string[]): Parsed {
   let parsed: Parsed = { kind: 'help', text: '' };
-  const program = new Subcommand([], (result) => {
+  const program = new Subcommand(table, [], (result) => {
     parsed = result;
   });
   try {
@@ -51,12 +51,14 @@ export function toCommanderOption(field: string, option: Option<unknown>): comma
 
 /** The program, a group of commands such as `volume`, or a command, with everything below it. */
 class Subcommand extends commander.Command {
+  readonly #table: CommandTable;
   readonly #words: readonly string[];
   readonly #declared: Command | undefined;
 
-  constructor(words: readonly string[], finish: (parsed: Parsed) => void) {
+  constructor(table: CommandTable, words: readonly string[], finish: (parsed: Parsed) => void) {
     super(words.at(-1));
-    const declared = commandNamed(words);
+    const declared = table.find(words);
+    this.#table = table;
     this.#declared = declared;
     this.#words = declared?.name.split(' ') ?? words;
     this.exitOverride().allowExcessArguments();
@@ -76,11 +78,12 @@ class Subcommand extends commander.Command {
           : { kind: 'call', command: declared, call: this.#readCall(declared) },
       );
     });
-    for (const word of acceptedWordsAfter(words)) this.addCommand(new Subcommand([...words, word], finish));
+    for (const word of table.acceptedWordsAfter(words))
+      this.addCommand(new Subcommand(table, [...words, word], finish));
   }
 
   override helpInformation(): string {
-    return helpOf(this.#words);
+    return helpOf(this.#table, this.#words);
   }
 
   // Commander calls the next three methods to report wrong usage. Its types do not list them, so tests check each message.
@@ -152,11 +155,11 @@ class Subcommand extends commander.Command {
     const words = this.#words;
     const [first = '--help', ...more] = this.args;
     if (first === '--help' || first === '-h') return { kind: 'help', text: this.helpInformation() };
-    if (first === 'help') return parseCommandLine([...words, ...more, '--help']);
-    if (first === '--version' && words.length === 0) return parseCommandLine(['version']);
+    if (first === 'help') return parseCommandLine(this.#table, [...words, ...more, '--help']);
+    if (first === '--version' && words.length === 0) return parseCommandLine(this.#table, ['version']);
     if (words.join(' ') === 'volume' && DOCKER_VOLUME_COMMANDS.includes(first))
       throw this.#usage(`use Docker's own command instead: docker volume ${first}`);
-    throw this.#unknown(first.startsWith('-') ? 'option' : 'command', first, wordsAfter(words));
+    throw this.#unknown(first.startsWith('-') ? 'option' : 'command', first, this.#table.wordsAfter(words));
   }
 
   #unknown(what: 'option' | 'command', given: string, known: readonly string[]): Failure {

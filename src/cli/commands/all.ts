@@ -1,38 +1,41 @@
 /** Collects the commands. To add a group, declare it in a file of this folder and name it in a section. */
+import { CommandTable } from '../command-line/command-table.js';
 import type { Command } from '../command-line/declaration.js';
-import { backupCommands } from '../../services/backups/cli/commands/all.js';
+import type { CliExtension, CommandGroup } from '../extension.js';
 import { healthCommands } from './health.js';
-import { projectImport, volumeImport } from '../../services/imports/cli/commands.js';
 import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
 import { nodeCommands } from './nodes.js';
 import { operationCommands } from './operations.js';
 import { poolCommands } from './pools.js';
-import { projectCommands } from '../../services/projects/cli/commands.js';
 import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
-import { snapshotCommands } from '../../services/snapshots/cli/commands.js';
 import { volumeCommands } from './volumes.js';
 
-/** The commands under one heading of the help. */
-export interface Section {
-  readonly title: string;
-  readonly commands: readonly Command[];
+/** Returns the commands of the core and of the services, in the order in which users need them. */
+export function commandTableOf(extensions: readonly CliExtension[]): CommandTable {
+  const eventTypes = extensions.flatMap((extension) => extension.eventTypes ?? []);
+  const first = new Map<string, readonly Command[]>([
+    ['Volumes', [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands]],
+  ]);
+  const later = new Map<string, readonly Command[]>([
+    ['Health', healthCommands(eventTypes)],
+    ['Hosts', [...nodeCommands, ...membershipCommands]],
+    ['Cluster maintenance', maintenanceCommands],
+    ['Other commands', setupCommands],
+  ]);
+  for (const group of extensions.flatMap((extension) => extension.commands ?? [])) {
+    const part = later.has(group.section) ? later : first;
+    part.set(group.section, insert(group, part.get(group.section) ?? []));
+  }
+  const replacements = extensions.flatMap((extension) => extension.replacements ?? []);
+  const replace = (command: Command) => replacements.findLast(({ name }) => name === command.name) ?? command;
+  return new CommandTable(
+    [...first, ...later].map(([title, commands]) => ({ title, commands: commands.map(replace) })),
+  );
 }
 
-/** The sections of the help, in the order in which users need them. */
-export const sections: readonly Section[] = [
-  {
-    title: 'Volumes',
-    commands: [...volumeCommands, volumeImport, ...poolCommands, ...operationCommands, ...scheduleCommands],
-  },
-  { title: 'Undo', commands: [...projectCommands, projectImport, ...snapshotCommands] },
-  { title: 'Backups', commands: backupCommands },
-  { title: 'Health', commands: healthCommands },
-  { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },
-  { title: 'Cluster maintenance', commands: maintenanceCommands },
-  { title: 'Other commands', commands: setupCommands },
-];
-
-/** All commands, in the order of the help. */
-export const commands: readonly Command[] = sections.flatMap((section) => section.commands);
+function insert({ before, commands }: CommandGroup, section: readonly Command[]): Command[] {
+  const index = section.findIndex(({ name }) => name === before);
+  return section.toSpliced(index < 0 ? section.length : index, 0, ...commands);
+}

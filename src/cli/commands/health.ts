@@ -10,8 +10,17 @@ import {
 import { always, duration, port, text, wholeNumber } from '../command-line/values.js';
 import { nodeName } from './shared.js';
 
-/** The commands that users need when something does not work. */
-export const healthCommands: readonly Command[] = [
+const DOCKER_EVENT_TYPES = ['container', 'image', 'plugin', 'volume', 'network', 'daemon'];
+
+/**
+ * The commands that users need when something does not work.
+ * @param eventTypes those of the services
+ */
+export function healthCommands(eventTypes: readonly string[]): readonly Command[] {
+  return [...reportCommands, eventsCommand(eventTypes)];
+}
+
+const reportCommands: readonly Command[] = [
   withOptions({
     name: 'cluster status',
     alias: 'status',
@@ -62,7 +71,10 @@ export const healthCommands: readonly Command[] = [
     },
     load: async () => (await import('../logs.js')).showLogs,
   }),
-  withOptions({
+];
+
+function eventsCommand(eventTypes: readonly string[]): Command {
+  return withOptions({
     name: 'events',
     summary: 'Show past Docker events of all hosts',
     details:
@@ -72,23 +84,7 @@ export const healthCommands: readonly Command[] = [
       since: optional(text('TIME'), 'Only display events since this time'),
       until: optional(text('TIME'), 'Only display events until this time'),
       type: repeated(
-        text(
-          'TYPE',
-          always([
-            'container',
-            'image',
-            'plugin',
-            'volume',
-            'network',
-            'daemon',
-            'snapshot',
-            'project',
-            'backup',
-            'pool',
-            'operation',
-            'journal',
-          ]),
-        ),
+        text('TYPE', always([...DOCKER_EVENT_TYPES, ...eventTypes, 'pool', 'operation', 'journal'])),
         'Only display this type, such as container, volume, snapshot, project, pool or journal (lost events)',
       ),
       action: repeated(text('ACTION'), 'Only display this action, such as start, die or mount'),
@@ -105,5 +101,5 @@ export const healthCommands: readonly Command[] = [
     },
     isReadOnly: true,
     load: async () => (await import('../events.js')).showEvents,
-  }),
-];
+  });
+}

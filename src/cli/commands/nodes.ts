@@ -3,6 +3,9 @@ import { type Command, flag, withOptions } from '../command-line/declaration.js'
 import { text } from '../command-line/values.js';
 import { ABOUT_NODE, nodeName, pretty } from './shared.js';
 
+/** The option `--undo` of `node drain`. */
+export const undoDrain = flag('Allow new volumes and etcd members again');
+
 /** The commands `node ...`, and the Docker contexts of the hosts. */
 export const nodeCommands: readonly Command[] = [
   withOptions({
@@ -30,17 +33,10 @@ export const nodeCommands: readonly Command[] = [
   },
   withOptions({
     name: 'node drain',
-    summary: 'Stop placing volumes and etcd members on a host, or also empty it',
-    details:
-      'Without --move, existing volumes stay on the host. With it, the plugin moves one after the other, and the command says which\n' +
-      'are left and why. That goes on after Ctrl-C or a reboot; "operation cancel" ends it. Containers stay on the host.\n' +
-      ABOUT_NODE,
+    summary: 'Stop placing volumes and etcd members on a host',
+    details: `Existing volumes and containers stay on the host. ${ABOUT_NODE}`,
     arguments: [{ type: nodeName }],
-    options: {
-      move: flag('Move its volumes to the hosts that the scheduler chooses'),
-      restart: flag('Also move volumes that are in use: their containers stop briefly, and start again'),
-      undo: flag('Allow new volumes and etcd members again'),
-    },
+    options: { undo: undoDrain },
     load: async () => (await import('../node-settings.js')).drainNode,
   }),
   {

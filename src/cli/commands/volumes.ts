@@ -1,7 +1,7 @@
 /** Declares the commands for volumes. */
-import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
+import { type Command, flag, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
-import { ABOUT_NODE, nodeName, pretty, volumeName } from './shared.js';
+import { pretty, volumeName } from './shared.js';
 
 const deletedVolumeName = text('NAME', async (admin) => {
   const { volumes } = await admin.get('/v1/trash');
@@ -64,21 +64,6 @@ export const volumeCommands: readonly Command[] = [
     arguments: [{ type: volumeName }, { type: text('SIZE') }],
     load: async () => (await import('../resize.js')).resizeVolume,
   },
-  withOptions({
-    name: 'volume move',
-    summary: 'Move the data of a volume to another host or pool',
-    details:
-      'Works on any host, and takes the snapshots along. Without NODE and --pool, the scheduler chooses a host. While containers\n' +
-      'use the volume, the command names them and changes nothing. With --restart they run during a first pass, and stop only\n' +
-      `for the changes since then. They stay on their host. Into a Ceph pool, name no NODE. Out of it, the default is the host\n` +
-      `that uses the volume, or else this one. ${ABOUT_NODE}`,
-    arguments: [{ type: volumeName }, { type: nodeName, isOptional: true }],
-    options: {
-      pool: optional(text('POOL'), 'The new pool, if it has another name than the present one'),
-      restart: flag('Stop the containers that use the volume, and start them again afterwards'),
-    },
-    load: async () => (await import('../../services/moves/cli/move.js')).moveVolume,
-  }),
   withOptions({
     name: 'volume update',
     summary: 'Change options of a volume',

@@ -26,7 +26,7 @@ export const runDashboard: Run<DashboardOptions> = async ({ options }, context) 
   // Without the plugin, or without the right to ask it, the link would lead to an error.
   await context.admin.get('/v1/health');
   const { link, port, ended } = await serveDashboard({
-    api: createApi(context.admin),
+    api: createApi(context.admin, context.services),
     script: DASHBOARD_SCRIPT,
     style: DASHBOARD_STYLE,
     port: options.port ?? 0,

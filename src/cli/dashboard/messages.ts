@@ -8,6 +8,7 @@ export interface Overview {
   /** The time of this host in milliseconds since 1970. Ages do not depend on the clock of the browser. */
   readonly nowMs: number;
   readonly version: string;
+  readonly layout: Layout;
   readonly findings: readonly Finding[];
   readonly hosts: readonly HostView[];
   readonly cephPools: readonly PoolView[];
@@ -16,7 +17,62 @@ export interface Overview {
   /** This and the next are null while etcd does not answer. */
   readonly projects: readonly ProjectRow[] | null;
   readonly operations: readonly OperationRow[] | null;
+  readonly projectColumns: readonly ProjectColumn[];
 }
+
+/** What the services add to the page. It does not change while the dashboard runs. */
+export interface Layout {
+  readonly times: readonly ShownTime[];
+  readonly actions: readonly VolumeAction[];
+  readonly histories: readonly HistorySource[];
+  readonly commands: readonly VolumeCommand[];
+}
+
+/** A time that volumes have in `VolumeRow.times`. */
+export interface ShownTime {
+  readonly title: string;
+  /** The table of volumes shows it, and the table of projects shows the oldest among their volumes. */
+  readonly isColumn: boolean;
+  /** The view of one volume shows it. */
+  readonly isFact: boolean;
+}
+
+/** A button in the view of a volume. It must not destroy data. */
+export interface VolumeAction {
+  readonly label: string;
+  /** POST /api/REQUEST?volume=NAME */
+  readonly request: string;
+  /** Shown in its dialog. */
+  readonly text?: string;
+  /** GET /api/COST?volume=NAME answers with a `Cost`, which the dialog shows. */
+  readonly cost?: string;
+}
+
+/** One kind of entries in the timeline of a volume. */
+export interface HistorySource {
+  /** Their name in the plural. GET /api/THINGS?volume=NAME answers with a `History`. */
+  readonly things: string;
+  /** Comes before the name of an entry. */
+  readonly label: string;
+  readonly tone: Tone;
+  readonly everyMs: number;
+}
+
+/** A command that the view of a volume offers for copying. */
+export interface VolumeCommand {
+  readonly purpose: string;
+  /** The arguments of `docker openebs`. */
+  readonly words: readonly string[];
+}
+
+/** In the words of a `VolumeCommand`, the page replaces this with the name of the volume. */
+export const VOLUME = '{volume}';
+
+/** In the text of a `Fallback`, the page replaces this with the age of its time. */
+export const AGE = '{age}';
+
+/** Each tone has a colour and a sign, for people who cannot tell the colours apart. */
+export type Tone = 'good' | 'warn' | 'bad' | 'busy';
 
 /** A host. Its volumes are those with its ID in `status.node`. */
 export interface HostView {
@@ -38,23 +94,40 @@ export interface PoolView {
   readonly freeBytes: number;
 }
 
-/**
- * What is left of a volume if its pool is lost.
- * - `none`: nothing, because it has no backup.
- * - `unreliable`: a backup that has failed its verification, or whose repository is unknown.
- * - `nearby`: a backup in a directory, which may be on the same host, or on a server with the name or address of that host.
- * - `server`: a backup on another server.
- */
-export type Fallback = 'none' | 'unreliable' | 'nearby' | 'server';
+/** What is lost of a volume with its pool, although it has a copy elsewhere. */
+export interface Fallback {
+  readonly tone: Tone;
+  /** The page groups volumes by this text, and shows the oldest time of each group. */
+  readonly text: string;
+  /** When the copy was made. */
+  readonly time: string;
+}
+
+/** What the services say about a volume. */
+export interface VolumeNotes {
+  /** By the title in `Layout.times`. */
+  readonly times: Readonly<Record<string, VolumeTime>>;
+  readonly problems: readonly string[];
+  /** By the `things` of a history. When this changes, the page reads that history at once. */
+  readonly historyVersions: Readonly<Record<string, string>>;
+  /** Null: it has no copy. */
+  readonly fallback: Fallback | null;
+}
+
+export interface VolumeTime {
+  /** Undefined: never. */
+  readonly time: string | undefined;
+  /** A word or two for a badge. */
+  readonly problem?: string | undefined;
+}
 
 /** A volume, and who uses it. */
-export interface VolumeRow extends Pick<VolumeMessage, 'name' | 'createdAt' | 'status'> {
-  readonly fallback: Fallback;
+export interface VolumeRow extends Pick<VolumeMessage, 'name' | 'createdAt' | 'status'>, VolumeNotes {
   readonly containers: readonly string[];
   readonly projects: readonly string[];
 }
 
-/** A Compose project on one host, or a single container that has asked for failover. */
+/** A Compose project on one host, or a single container about which a service has something to say. */
 export interface ProjectRow {
   readonly name: string;
   readonly kind: 'project' | 'container';
@@ -63,8 +136,16 @@ export interface ProjectRow {
   readonly volumes: readonly string[];
   /** Compose has also created a volume of Docker's own driver for it. */
   readonly hasLocalVolume: boolean;
-  /** Its standby, or why it has none; null: it has not asked for one. */
-  readonly standby: string | null;
+  /** By the title of a `ProjectColumn`. */
+  readonly texts: Readonly<Record<string, string>>;
+}
+
+/** A column that a service adds to the table of projects. */
+export interface ProjectColumn {
+  readonly title: string;
+  /** Shown for a project that has no text in this column, with the hint as a tooltip. */
+  readonly empty: string;
+  readonly hint: string;
 }
 
 /** An operation. */
@@ -75,16 +156,15 @@ export interface OperationRow extends OperationMessage {
 /** GET /api/events, the newest first. Each has its time, host, type, action, object and attributes. */
 export type EventRows = readonly (readonly string[])[];
 
-/** GET /api/snapshots and /api/backups, with the parameter `volume`. */
+/** See `HistorySource`. */
 export interface History {
   readonly points: readonly PointInTime[];
   /** Why some may be missing. */
   readonly problems: readonly string[];
 }
 
-/** A snapshot or a backup. */
+/** A state to which a volume can return. */
 export interface PointInTime {
-  readonly type: 'snapshot' | 'backup';
   readonly name: string;
   readonly time: string;
   readonly details: string;
@@ -92,7 +172,7 @@ export interface PointInTime {
   readonly command: readonly string[];
 }
 
-/** GET /api/cost?volume=NAME, which the page shows before a snapshot or a backup. */
+/** How long an action makes the writers of a volume wait. */
 export interface Cost {
   readonly text: string;
   /** Writers would wait for so long that the request needs the parameter `yes`. */

@@ -2,57 +2,77 @@
 import type { AnswerOf } from '../../admin/contract.js';
 import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
-import type { FailoverView } from '../../services/failover/view.js';
-import type { AdminClient } from '../clients.js';
+import { type AdminClient, getIfAnswered, type PlainPath } from '../clients.js';
 import { namesOfNodes, shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
-import { standbyOf } from '../../services/failover/cli/standbys.js';
+import type { ServiceViews } from '../service-views.js';
 import { spaceOf } from '../status/ceph-findings.js';
 import { findingsOf } from '../status/cluster-findings.js';
-import { readCeph, readDocuments, readProjectProblems } from '../status/documents.js';
-import type { Documents } from '../status/finding.js';
-import type { Fallback, HostView, Overview, ProjectRow, VolumeRow } from './messages.js';
+import { readStatus } from '../status/documents.js';
+import type { ReadSlow, Status } from '../status/finding.js';
+import type { HostView, Layout, Overview, ProjectRow, VolumeNotes, VolumeRow } from './messages.js';
+import type { DashboardPart, OverviewPart, ProjectText } from './part.js';
 import { keepRecent, shareCalls } from './shared-calls.js';
 
-/** The documents of `status`, and three more. Each of these is missing if the plugin could not give it. */
-interface Sources extends Documents {
+/** The status, and what only the dashboard shows. An answer is missing if the plugin could not give it. */
+interface Sources extends Status {
   readonly inventory: AnswerOf<'GET', '/v1/inventory'> | undefined;
-  readonly repositories: AnswerOf<'GET', '/v1/repositories'> | undefined;
   readonly trash: AnswerOf<'GET', '/v1/trash'> | undefined;
+  readonly overviewParts: readonly OverviewPart[];
 }
 
 type Inventory = AnswerOf<'GET', '/v1/inventory'>['hosts'][number];
 type Container = Inventory['containers'][number];
 
-/** Each check of Ceph starts programs on all hosts, and takes long while Ceph is unreachable. */
-const CEPH_EVERY_MS = 15_000;
-/** Each check lists the snapshots of volumes, also in Ceph. */
-const PROJECTS_EVERY_MS = 15_000;
-/** The loopback addresses, and Docker's default bridge. */
-const ON_EACH_HOST = /^(localhost$|::1$|127\.|172\.17\.)/i;
+/** A check of Ceph, for example, starts programs on all hosts, and takes long while Ceph is unreachable. */
+const SLOW_EVERY_MS = 15_000;
 
 /** Returns a function that reads the overview. That rejects with a Failure if the plugin does not answer. */
-export function createOverviewReader(admin: AdminClient): () => Promise<Overview> {
-  const recentCeph = keepRecent(() => readCeph(admin), CEPH_EVERY_MS);
-  const recentProjects = keepRecent(() => readProjectProblems(admin), PROJECTS_EVERY_MS);
+export function createOverviewReader(
+  admin: AdminClient,
+  services: readonly ServiceViews[],
+): () => Promise<Overview> {
+  const dashboards = services.flatMap(({ dashboard }) => dashboard ?? []);
+  const layout = layoutOf(dashboards);
+  const readSlow = createSlowReader(admin);
   return shareCalls(async () => {
-    const documents = await readDocuments(admin, recentCeph(), recentProjects());
-    const { usable } = documents.cluster.etcd;
-    const [trash, inventory, repositories] = await Promise.all([
-      admin.get('/v1/trash').catch(() => undefined),
-      usable ? admin.get('/v1/inventory').catch(() => undefined) : undefined,
-      usable ? admin.get('/v1/repositories').catch(() => undefined) : undefined,
+    const status = await readStatus(admin, services, readSlow);
+    const [trash, inventory, overviewParts] = await Promise.all([
+      getIfAnswered(admin, '/v1/trash'),
+      status.cluster.etcd.usable ? getIfAnswered(admin, '/v1/inventory') : undefined,
+      Promise.all(dashboards.flatMap(({ readOverview }) => readOverview?.(admin, status) ?? [])),
     ]);
-    return overviewOf({ ...documents, trash, inventory, repositories });
+    return overviewOf({ ...status, trash, inventory, overviewParts }, layout);
   });
 }
 
-function overviewOf(sources: Sources): Overview {
+function createSlowReader(admin: AdminClient): ReadSlow {
+  const readers = new Map<PlainPath, () => Promise<unknown>>();
+  return <Path extends PlainPath>(path: Path) => {
+    const read = readers.get(path) ?? keepRecent(() => getIfAnswered(admin, path), SLOW_EVERY_MS);
+    readers.set(path, read);
+    // The cast: each reader asks for its own path.
+    return read() as Promise<AnswerOf<'GET', Path> | undefined>;
+  };
+}
+
+function layoutOf(dashboards: readonly DashboardPart[]): Layout {
+  const layouts = dashboards.flatMap(({ layout }) => layout ?? []);
+  return {
+    times: layouts.flatMap(({ times = [] }) => times),
+    actions: layouts.flatMap(({ actions = [] }) => actions),
+    histories: layouts.flatMap(({ histories = [] }) => histories),
+    commands: layouts.flatMap(({ commands = [] }) => commands),
+  };
+}
+
+function overviewOf(sources: Sources, layout: Layout): Overview {
   const { ceph, health, inventory, nodes, operations, trash } = sources;
   const nameOf = namesOfNodes(nodes.nodes);
   return {
     nowMs: Date.now(),
     version: health.version,
+    layout,
     findings: findingsOf(sources),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
     cephPools: (ceph?.pools ?? []).map((pool) => ({ name: pool.name, ...spaceOf(pool) })),
@@ -60,6 +80,7 @@ function overviewOf(sources: Sources): Overview {
     trash: trash?.volumes ?? [],
     projects: projectsOf(sources, nameOf),
     operations: operations?.operations.map((one) => ({ ...one, details: detailsOf(one) })) ?? null,
+    projectColumns: sources.overviewParts.flatMap(({ projectColumn }) => projectColumn ?? []),
   };
 }
 
@@ -86,67 +107,58 @@ function hostOf(node: NodeMessage, name: string, inventory: Sources['inventory']
   };
 }
 
-function volumesOf({ inventory, nodes, repositories, volumes }: Sources): VolumeRow[] {
+function volumesOf({ inventory, overviewParts, volumes }: Sources): VolumeRow[] {
   const users = new Map<string, Container[]>();
   for (const container of inventory?.hosts.flatMap((host) => host.containers) ?? [])
     for (const volume of container.volumes) users.set(volume, [...(users.get(volume) ?? []), container]);
-  return volumes.volumes.map(({ name, createdAt, status }) => {
+  return volumes.volumes.map((volume) => {
+    const { name, createdAt, status } = volume;
     const containers = users.get(name) ?? [];
     return {
       name,
       createdAt,
       status,
-      fallback: fallbackOf(
-        status,
-        repositories,
-        nodes.nodes.find(({ id }) => id === status.node),
-      ),
+      ...notesOn(volume, overviewParts),
       containers: containers.map((container) => container.name),
       projects: projectNamesOf(containers),
     };
   });
 }
 
-/** Says what is left of a volume if its pool is lost. */
-export function fallbackOf(
-  { backupProblems = [], lastBackupAt, lastBackupIn }: VolumeMessage['status'],
-  known: Sources['repositories'],
-  storing: Pick<NodeMessage, 'address' | 'hostname'> | undefined,
-): Fallback {
-  if (lastBackupAt === undefined) return 'none';
-  const repository = known?.repositories.find(({ name }) => name === lastBackupIn);
-  if (!repository || backupProblems.some(({ kind }) => kind === 'verification failed' || kind === 'damaged'))
-    return 'unreliable';
-  return repository.kind === 'directory' || isOwnServer(serverOf(repository.url), storing)
-    ? 'nearby'
-    : 'server';
-}
-
-function isOwnServer(server: string, host: Pick<NodeMessage, 'address' | 'hostname'> | undefined): boolean {
-  const withoutDomain = (name = '') => name.toLowerCase().split('.')[0];
-  return (
-    ON_EACH_HOST.test(server) ||
-    server === host?.address ||
-    withoutDomain(server) === withoutDomain(host?.hostname)
-  );
-}
-
-/** Returns the name or address in a URL of restic, such as `s3:https://host/bucket` or `sftp:user@host:/path`. */
-function serverOf(url: string): string {
-  const [, ipv6, name = ''] = /^\w+:(?:(?:https?:)?\/\/)?(?:[^@/]*@)?(?:\[(.*?)\]|([^:/]*))/.exec(url) ?? [];
-  return ipv6 ?? name;
-}
-
 function projectNamesOf(containers: readonly Container[]): string[] {
   return [...new Set(containers.flatMap(({ project }) => project ?? []))];
 }
 
-function projectsOf({ inventory, failovers }: Sources, nameOf: NameOf): ProjectRow[] | null {
+function notesOn(volume: VolumeMessage, parts: readonly OverviewPart[]): VolumeNotes {
+  const all = parts.flatMap((part) => part.notesOn?.(volume) ?? []);
+  return {
+    times: Object.fromEntries(all.flatMap(({ times = {} }) => Object.entries(times))),
+    problems: all.flatMap(({ problems = [] }) => problems),
+    historyVersions: Object.fromEntries(
+      all.flatMap(({ historyVersions = {} }) => Object.entries(historyVersions)),
+    ),
+    fallback: all.find(({ fallback }) => fallback)?.fallback ?? null,
+  };
+}
+
+/** A text, with the title of its column. */
+interface ProjectCell extends ProjectText {
+  readonly title: string;
+}
+
+function projectsOf({ inventory, overviewParts }: Sources, nameOf: NameOf): ProjectRow[] | null {
   if (!inventory) return null;
+  const cells = overviewParts.flatMap(({ projectColumn, projectTexts = [] }) =>
+    projectColumn ? projectTexts.map((text) => ({ ...text, title: projectColumn.title })) : [],
+  );
   return inventory.hosts
     .flatMap((reported) => {
       const host = nameOf(reported.node);
-      return projectsOfHost(host, reported, failovers?.failovers.filter((one) => one.host === host) ?? []);
+      return projectsOfHost(
+        host,
+        reported,
+        cells.filter((cell) => cell.host === host),
+      );
     })
     .sort(byName);
 }
@@ -154,19 +166,21 @@ function projectsOf({ inventory, failovers }: Sources, nameOf: NameOf): ProjectR
 function projectsOfHost(
   host: string,
   { containers, localVolumes }: Inventory,
-  failovers: readonly FailoverView[],
+  cells: readonly ProjectCell[],
 ): ProjectRow[] {
-  const rowOf = (kind: ProjectRow['kind'], name: string, standby: string | null): ProjectRow => {
+  const rowOf = (kind: ProjectRow['kind'], name: string): ProjectRow => {
     const members = containers.filter((one) => (kind === 'project' ? one.project : one.name) === name);
     const volumes = [...new Set(members.flatMap((member) => member.volumes))].sort();
     const hasLocalVolume = kind === 'project' && localVolumes.some(({ project }) => project === name);
-    return { name, kind, host, containers: members.length, volumes, hasLocalVolume, standby };
+    const own = cells.filter((cell) => cell.kind === kind && cell.name === name);
+    const texts = Object.fromEntries(own.map(({ title, text }) => [title, text]));
+    return { name, kind, host, containers: members.length, volumes, hasLocalVolume, texts };
   };
-  const others = projectNamesOf(containers).filter(
-    (name) => !failovers.some((one) => one.kind === 'project' && one.name === name),
-  );
+  const namesOf = (kind: ProjectRow['kind']) =>
+    cells.filter((cell) => cell.kind === kind).map(({ name }) => name);
+  const projects = new Set([...namesOf('project'), ...projectNamesOf(containers)]);
   return [
-    ...failovers.map((one) => rowOf(one.kind, one.name, standbyOf(one))),
-    ...others.map((name) => rowOf('project', name, null)),
+    ...Array.from(new Set(namesOf('container')), (name) => rowOf('container', name)),
+    ...Array.from(projects, (name) => rowOf('project', name)),
   ];
 }

@@ -7,9 +7,7 @@ import { gzipSync } from 'node:zlib';
 import { serveOnLoopback } from '../../lib/loopback-server.js';
 import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure } from '../command.js';
-
-/** The handlers, by method and path: `GET /api/overview`. Each returns a JSON value, or rejects with a message for the user. */
-export type Api = Readonly<Record<string, (query: Readonly<Record<string, string>>) => Promise<unknown>>>;
+import type { Api } from './part.js';
 
 /** What to serve, where, and for how long. */
 export interface DashboardSettings {

@@ -45,7 +45,7 @@ async function runChecks(context: CommandContext): Promise<readonly Check[]> {
     // The admin socket exists only while the plugin is enabled.
     ...(plugin?.Enabled === true
       ? [
-          await checkAdminSocket(admin),
+          await checkAdminSocket(admin, context.services),
           ...(await checkMember(admin)),
           ...(await checkPools(admin)),
           ...(await checkVolumes(admin)),

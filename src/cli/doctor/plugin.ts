@@ -6,7 +6,8 @@ import type { AdminClient } from '../clients.js';
 import { NoPermission } from '../command.js';
 import type { InstalledPlugin } from '../engine-client.js';
 import { count } from '../output/table.js';
-import { taskNames } from '../status/finding.js';
+import { type ServiceViews, taskNamesOf } from '../service-views.js';
+import { nameOfTask } from '../status/finding.js';
 import { ownMemberFailure } from '../status/member-failure.js';
 import { pluginFindings } from '../status/plugin-findings.js';
 import { HOW_TO_INSTALL, LOG_COMMAND, STUCK_PLUGIN_HINT } from '../unreachable.js';
@@ -45,9 +46,12 @@ export function checkPluginNames(plugins: readonly InstalledPlugin[]): Check[] {
 const seeStatus = 'run "docker openebs cluster status": it shows the causes and what to do';
 
 /** Checks that the plugin answers. */
-export async function checkAdminSocket(admin: Pick<AdminClient, 'get'>): Promise<Check> {
+export async function checkAdminSocket(
+  admin: Pick<AdminClient, 'get'>,
+  services: readonly ServiceViews[] = [],
+): Promise<Check> {
   try {
-    return judgeHealth(await admin.get('/v1/health'));
+    return judgeHealth(await admin.get('/v1/health'), services);
   } catch (reason) {
     if (reason instanceof NoPermission) return skip('admin socket', 'ask the plugin on this host');
     const todo = `find the reason in the plugin's log: ${LOG_COMMAND}`;
@@ -56,10 +60,13 @@ export async function checkAdminSocket(admin: Pick<AdminClient, 'get'>): Promise
 }
 
 /** Judges the health that the plugin reports. */
-export function judgeHealth({ problems, version }: HealthMessage): Check {
+export function judgeHealth(
+  { problems, version }: HealthMessage,
+  services: readonly ServiceViews[] = [],
+): Check {
   const tasks = Object.keys(problems);
   if (tasks.length === 0) return ok('admin socket', `the plugin answers, version ${version}`);
-  const means = `some of its tasks fail: ${few(tasks.map((task) => taskNames[task] ?? task))}`;
+  const means = `some of its tasks fail: ${few(tasks.map((task) => nameOfTask(task, taskNamesOf(services))))}`;
   return warn('admin socket', 'the plugin answers, but has problems', means, seeStatus);
 }
 

@@ -16,8 +16,10 @@ export function table(heads: readonly string[], rows: readonly (readonly string[
   return lines(shown.map((row) => row.map((cell, column) => pad(cell, widths[column] ?? 0)).join(GAP)));
 }
 
+export type Fact = readonly [name: string, value: string | undefined];
+
 /** Formats one line `name   value` for each row that has a value. */
-export function facts(rows: readonly (readonly [name: string, value: string | undefined])[]): string {
+export function facts(rows: readonly Fact[]): string {
   const given = rows.filter(([, value = '']) => value !== '');
   const width = Math.max(...given.map(([name]) => widthOf(name)));
   return lines(given.map(([name, value = '']) => `${pad(name, width)}${GAP}${plain(value)}`));

@@ -3,20 +3,17 @@ import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { count } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
-import { backupFindings } from '../../services/backups/cli/status.js';
 import { cephFindings } from './ceph-findings.js';
 import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
-import { failoverFindings } from '../../services/failover/cli/status.js';
-import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
+import { type Documents, type Finding, nameOfTask, note, type Status, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
 import { observationFindings } from './registrator-findings.js';
-import { projectFindings } from '../../services/projects/cli/status.js';
 
 /** Returns the problems first, then the notes. In each group the most serious finding is first, because it may cause the others. */
-export function findingsOf(documents: Documents): Finding[] {
+export function findingsOf(documents: Status): Finding[] {
   const found = [
     ...diskFindings(documents),
     ...etcdFindings(documents),
@@ -27,10 +24,8 @@ export function findingsOf(documents: Documents): Finding[] {
     ...cephFindings(documents),
     ...volumeFindings(documents),
     ...earlyDeletionFindings(documents),
-    ...backupFindings(documents),
     ...waitingContainerFindings(documents),
-    ...projectFindings(documents),
-    ...failoverFindings(documents),
+    ...(documents.parts ?? []).flatMap(({ findings }) => findings),
     ...remoteUseFindings(documents),
     ...recordFindings(documents.health),
     ...observationFindings(documents.health),
@@ -64,7 +59,7 @@ function etcdUnusable({ etcd }: ClusterMessage, cause: string): Finding {
 }
 
 /** Reports the tasks of the plugin that fail, except those that fail only because etcd is unusable. */
-function* taskFindings({ health, cluster, pools }: Documents): Generator<Finding> {
+function* taskFindings({ health, cluster, pools, taskNames }: Status): Generator<Finding> {
   // The task that checks the pools runs only once a minute on an idle host, and reports only one of them.
   const poolProblems = pools?.problems ?? [];
   for (const problem of poolProblems) yield wrong('pools', problem, 'fix the cause that is named above');
@@ -80,7 +75,7 @@ function* taskFindings({ health, cluster, pools }: Documents): Generator<Finding
       task === 'node'
         ? 'until NODE_ID is correct, the plugin only lists volumes: it does not create, mount or remove them'
         : 'the plugin retries every 15 s';
-    yield wrong(taskNames[task] ?? task, why, todo, impact);
+    yield wrong(nameOfTask(task, taskNames), why, todo, impact);
   }
 }
 

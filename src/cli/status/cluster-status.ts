@@ -7,12 +7,11 @@ import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
-import { backupsLine } from '../../services/backups/cli/status.js';
 import { type Space, spaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
-import { readDocuments } from './documents.js';
+import { readStatus } from './documents.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
-import type { Documents, Finding } from './finding.js';
+import type { Documents, Finding, Status } from './finding.js';
 import { pluginFindings } from './plugin-findings.js';
 
 interface StatusOptions {
@@ -24,7 +23,7 @@ export const showStatus: Run<StatusOptions> = async (call, context) => {
   await untilStarted(context);
   // With --socket, the engine may be another host's.
   const listing = call.options.socket === undefined ? listPlugins(context.engine).catch(() => []) : [];
-  const documents = await readDocuments(context.admin);
+  const documents = await readStatus(context.admin, context.services);
   const findings = [...pluginFindings(await listing), ...findingsOf(documents)];
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
@@ -35,7 +34,7 @@ export const showStatus: Run<StatusOptions> = async (call, context) => {
 };
 
 /** Collects the facts for `--format json`. */
-function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph }: Documents) {
+function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph, parts = [] }: Status) {
   return {
     cluster: { id: cluster.id, createdAt: cluster.createdAt },
     node: { id: cluster.node, version: health.version },
@@ -55,8 +54,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph }: Docum
       byState: Object.fromEntries(tally(volumes.map(stateOf))),
       attached: volumes.filter(isAttached).length,
       asleep: volumes.filter(isAsleep).length,
-      snapshots: countSnapshots(volumes),
-      backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length,
+      ...Object.fromEntries(parts.flatMap(({ volumeCounts = {} }) => Object.entries(volumeCounts))),
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
     orphanedItems: health.orphanedItems ?? [],
@@ -69,12 +67,12 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph }: Docum
  * @param isVerbose shows the details of etcd even if it is healthy
  */
 export function textOf(
-  documents: Documents,
+  documents: Status,
   findings: readonly Finding[],
   now = Date.now(),
   isVerbose = false,
 ): string {
-  const { health, cluster } = documents;
+  const { health, cluster, parts = [] } = documents;
   const { nodes } = documents.nodes;
   const { volumes } = documents.volumes;
   const nameOf = namesOfNodes(nodes);
@@ -85,8 +83,7 @@ export function textOf(
     facts([
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes)],
-      ['snapshots', snapshotsLine(volumes, now)],
-      ['backups', backupsLine(volumes, now)],
+      ...parts.flatMap(({ lines = [] }) => lines),
       ['registrator', registratorLine(health.observed?.registrator ?? null)],
       ['etcd', etcdLine(cluster)],
       ['records', recordsLine(cluster, now)],
@@ -137,20 +134,6 @@ function volumesLine(volumes: readonly VolumeMessage[]): string {
       ? ''
       : `; ${count(sleeping, 'VSM')} asleep until another host needs ${sleeping === 1 ? 'it' : 'them'}`;
   return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${asleep}`;
-}
-
-function countSnapshots(volumes: readonly VolumeMessage[]): number {
-  return volumes.reduce((sum, { status }) => sum + (status.snapshots ?? 0), 0);
-}
-
-/** For example `12, of 3 volumes; the last one 5 min ago`. Empty without snapshots. */
-function snapshotsLine(volumes: readonly VolumeMessage[], now: number): string {
-  const times = volumes.flatMap(({ status: { lastSnapshotAt } }) =>
-    lastSnapshotAt === undefined ? [] : Date.parse(lastSnapshotAt),
-  );
-  if (times.length === 0) return '';
-  const age = span(Math.max(0, now - Math.max(...times)) / 1000);
-  return `${String(countSnapshots(volumes))}, of ${count(times.length, 'volume')}; the last one ${age} ago`;
 }
 
 function stateOf({ status }: VolumeMessage): string {

@@ -7,7 +7,8 @@ import type {
   OperationsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
-import type { FailoversMessage } from '../../services/failover/admin-routes.js';
+import type { AdminClient, PlainPath } from '../clients.js';
+import type { Fact } from '../output/table.js';
 
 /** The answers of the plugin from which `status` draws its findings. */
 export interface Documents {
@@ -16,18 +17,41 @@ export interface Documents {
   readonly nodes: NodesMessage;
   readonly volumes: VolumesMessage;
   /** Missing if the plugin only lists volumes. */
-  readonly failovers?: FailoversMessage | undefined;
-  /** Missing if the plugin only lists volumes. */
   readonly earlyDeletions?: AnswerOf<'GET', '/v1/trash/early-deletions'> | undefined;
-  /** Missing also if Docker does not answer. */
-  readonly projects?: AnswerOf<'GET', '/v1/project-problems'> | undefined;
   /** Missing if the plugin is older, or only lists volumes. */
   readonly ceph?: AnswerOf<'GET', '/v1/pools/ceph'> | undefined;
   /** Missing if the plugin only lists volumes. */
   readonly pools?: AnswerOf<'GET', '/v1/pools/problems'> | undefined;
-  /** This and the next are missing if etcd does not answer. */
+  /** Missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
-  readonly notifications?: AnswerOf<'GET', '/v1/notifications'> | undefined;
+}
+
+/** The documents, and what the services say. */
+export interface Status extends Documents {
+  readonly parts?: readonly StatusPart[];
+  /** Those of the services. */
+  readonly taskNames?: Readonly<Record<string, string>>;
+}
+
+/** Asks for an answer that can take long. The dashboard reuses a recent one. Undefined: the request has failed. */
+export type ReadSlow = <Path extends PlainPath>(path: Path) => Promise<AnswerOf<'GET', Path> | undefined>;
+
+/** What a service can read for its part of the status. */
+export interface StatusSources {
+  /** `status` needs no root, so only routes with `isReadOnly` work. A failed request must not hide the rest. */
+  readonly admin: AdminClient;
+  readonly readSlow: ReadSlow;
+  /** Still being read, so that the requests of a service need not wait for them. */
+  readonly documents: Promise<Documents>;
+}
+
+/** What a service adds to the status. */
+export interface StatusPart {
+  readonly findings: readonly Finding[];
+  /** Shown below the line about the volumes. */
+  readonly lines?: readonly Fact[];
+  /** Further fields of `volumes` in the JSON. */
+  readonly volumeCounts?: Readonly<Record<string, number>>;
 }
 
 /** A problem or a note, with its remedy. */
@@ -54,8 +78,8 @@ export function note(object: string, what: string, todo = ''): Finding {
   return { level: 'note', object, what, meanwhile: '', todo };
 }
 
-/** What users call the maintenance tasks of the plugin. */
-export const taskNames: Readonly<Record<string, string>> = {
+/** What users call the maintenance tasks of the core. */
+const coreTaskNames: Readonly<Record<string, string>> = {
   host: 'kernel of this host',
   address: 'address of this host',
   disk: 'disk of this host',
@@ -63,7 +87,6 @@ export const taskNames: Readonly<Record<string, string>> = {
   image: 'image for the containers of the plugin',
   ceph: 'Ceph client',
   cluster: 'cluster record',
-  moves: 'clean-up after moves',
   lostHosts: 'Ceph volumes of a lost host',
   hidden: 'search for hidden volumes',
   orphanedItems: 'search for orphaned items',
@@ -72,5 +95,8 @@ export const taskNames: Readonly<Record<string, string>> = {
   metrics: 'port for metrics',
   node: 'setting NODE_ID',
   clone: 'node ID',
-  failover: 'projects that wait since the start of Docker',
 };
+
+export function nameOfTask(task: string, ofServices: Readonly<Record<string, string>> = {}): string {
+  return coreTaskNames[task] ?? ofServices[task] ?? task;
+}

@@ -28,30 +28,6 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);
-  yield* skippedSnapshotFindings(documents);
-  yield* snapshotDropFindings(documents);
-}
-
-function* skippedSnapshotFindings({ volumes: { volumes } }: Documents): Generator<Finding> {
-  for (const { name, status } of volumes)
-    if (status.skippedSnapshot !== undefined)
-      yield wrong(
-        `volume ${name}`,
-        `its schedule skipped a snapshot ${status.skippedSnapshot}`,
-        `remove the cause, or end the schedule: docker openebs volume update ${name} -o snapshots=none`,
-        'its earlier snapshots stay, and the plugin retries at least once an hour',
-      );
-}
-
-function* snapshotDropFindings({ volumes: { volumes } }: Documents): Generator<Finding> {
-  for (const { name, status } of volumes)
-    for (const { snapshot, fromBytes, toBytes } of status.snapshotDrops ?? [])
-      yield note(
-        `volume ${name}`,
-        `its files have shrunk from ${size(fromBytes)} to ${size(toBytes)}, so snapshot ${snapshot} does not expire`,
-        `to look at the former files: docker volume create -d openebs -o from=${name}@${snapshot} ${name}-before. ` +
-          `Only if nothing is missing: docker openebs snapshot rm ${name}@${snapshot}`,
-      );
 }
 
 function* exposedPasswordFindings({ volumes: { volumes } }: Documents): Generator<Finding> {

@@ -4,4 +4,5 @@ export const service: Service = {
   name: 'backups',
   settings: () => import('./settings.js'),
   plugin: () => import('./plugin.js'),
+  cli: () => import('./cli/index.js'),
 };

@@ -5,4 +5,5 @@ export const service: Service = {
   boot: () => import('./boot.js'),
   settings: () => import('./settings.js'),
   plugin: () => import('./plugin.js'),
+  cli: () => import('./cli/index.js'),
 };

@@ -3,4 +3,5 @@ import type { Service } from '../service.js';
 export const service: Service = {
   name: 'projects',
   plugin: () => import('./plugin.js'),
+  cli: () => import('./cli/index.js'),
 };

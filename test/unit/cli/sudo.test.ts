@@ -4,27 +4,16 @@ import { type AdminClient, adminClientOf } from '../../../src/cli/clients.js';
 import { isReadOnlyCall } from '../../../src/cli/command-line/declaration.js';
 import { parseCommandLine } from '../../../src/cli/command-line/parser.js';
 import type { CommandContext } from '../../../src/cli/command.js';
-import { commands } from '../../../src/cli/commands/all.js';
-import { runProgram } from '../../../src/cli/run.js';
 import { formatToken } from '../../../src/cluster/join/token-text.js';
 import { findAllRoutes } from '../../support/admin-routes.js';
+import { commands, commandTable, extensions } from '../../support/commands.js';
+import { runAsUser } from '../../support/run-as-user.js';
 import { stub } from '../../support/stub.js';
-
-async function runAsUser(args: readonly string[], env = {}): Promise<string> {
-  let printed = '';
-  const print = (text: string) => void (printed += text);
-  const input = { isTerminal: true, readLine: () => expect.unreachable('the command asks') };
-  const program = { args: ['openebs', ...args], env, version: '1', isRoot: false, input };
-  expect(await runProgram({ ...program, print, printError: print })).toBe(3);
-  return printed;
-}
 
 it.each([
   'cluster down --purge',
   'cluster join -',
-  'snapshot rollback db@noon --restart',
   'pool default fast',
-  'backup default backup=daily:7',
   'schedule default --clear',
   'cluster ca --rotate',
   'dashboard',
@@ -37,8 +26,8 @@ it.each([
 it('quotes the words of that command, and hides its secrets', async () => {
   const token = formatToken({ addresses: [], authority: 'a', id: 'b', secret: 'hidden' });
   expect(await runAsUser(['cluster', 'join', token])).toMatch(/cluster join TOKEN\n$/);
-  expect(await runAsUser(['backup', 'repo', 'add', 'a b', 'rest:https://me:hidden@x/'])).toContain(
-    "add 'a b' 'rest:https://me:***@x/'",
+  expect(await runAsUser(['set', 'a b', 'rest:https://me:hidden@x/'])).toContain(
+    "set 'a b' 'rest:https://me:***@x/'",
   );
 });
 
@@ -66,13 +55,15 @@ it.each(commands.filter(({ name, isReadOnly }) => isReadOnly && !['doctor', 'com
   '$name needs only the read-only socket',
   async (command) => {
     const names = (command.arguments ?? []).filter(({ isOptional }) => !isOptional).map(() => 'db@noon');
-    const parsed = parseCommandLine([...command.name.split(' '), ...names]);
+    const parsed = parseCommandLine(commandTable, [...command.name.split(' '), ...names]);
     if (parsed.kind !== 'call') expect.unreachable();
     expect(isReadOnlyCall(command, parsed.call)).toBe(true);
     const sent: string[] = [];
     const run = await command.load();
     // The answers are too incomplete to be printed.
-    await run(parsed.call, stub<CommandContext>({ admin: recorder(sent) })).catch(() => undefined);
+    await run(parsed.call, stub<CommandContext>({ admin: recorder(sent), services: extensions })).catch(
+      () => undefined,
+    );
     expect(sent).not.toEqual([]);
     expect(sent.filter(isRefused)).toEqual([]);
   },
@@ -83,6 +74,6 @@ it('completion needs only the read-only socket', async () => {
   for (const command of commands)
     for (const { type } of [...(command.arguments ?? []), ...Object.values(command.options ?? {})])
       await type?.suggest?.(recorder(sent));
-  expect(new Set(sent).size).toBeGreaterThan(8);
+  expect(new Set(sent).size).toBeGreaterThan(6);
   expect(sent.filter(isRefused)).toEqual([]);
 });

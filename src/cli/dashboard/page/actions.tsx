@@ -1,23 +1,25 @@
 /** The buttons. None destroys data, and each first says in a dialog what it will do. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { Cost, VolumeRow } from '../messages.js';
+import type { Cost, VolumeAction, VolumeRow } from '../messages.js';
 import { call, pathOf, usePolled } from './client.js';
 import { Problem } from './parts.js';
 
+interface VolumeButtonsProps {
+  readonly volume: VolumeRow;
+  readonly actions: readonly VolumeAction[];
+}
+
 /** Shows the buttons of a volume. */
-export function VolumeButtons({ volume: { name, status } }: { volume: VolumeRow }): VNode {
+export function VolumeButtons({ volume: { name, status }, actions }: VolumeButtonsProps): VNode {
   return (
     <div class="buttons">
-      <Action label="Snapshot" request="snapshot" volume={name}>
-        <SnapshotCost volume={name} />
-      </Action>
-      <Action label="Back up" request="backup" volume={name}>
-        <p>
-          The backup is made from a snapshot. It stops or dumps only containers whose labels ask for that.
-        </p>
-        <SnapshotCost volume={name} />
-      </Action>
+      {actions.map(({ label, request, text, cost }) => (
+        <Action key={request} label={label} request={request} volume={name}>
+          {text !== undefined && <p>{text}</p>}
+          {cost !== undefined && <CostQuestion path={pathOf(cost, { volume: name })} />}
+        </Action>
+      ))}
       <Action label="Resize" request="resize" volume={name}>
         <p>Its size is {status.size}. A volume can grow while it is in use, but never shrink.</p>
         <label>
@@ -40,8 +42,8 @@ export function RestoreButton({ id, name }: { id: string; name: string }): VNode
   );
 }
 
-function SnapshotCost({ volume }: { volume: string }): VNode {
-  const { value: cost, error } = usePolled<Cost>(pathOf('cost', { volume }), 60_000);
+function CostQuestion({ path }: { path: string }): VNode {
+  const { value: cost, error } = usePolled<Cost>(path, 60_000);
   if (error !== undefined) return <Problem text={error} />;
   return (
     <>

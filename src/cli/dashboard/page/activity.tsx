@@ -1,8 +1,8 @@
 /** The operations and events of all hosts. */
 import type { VNode } from 'preact';
-import type { EventRows, OperationRow } from '../messages.js';
+import type { EventRows, OperationRow, Tone } from '../messages.js';
 import { pathOf, usePolled } from './client.js';
-import { Age, Badge, Command, type OverviewProps, Problem, Section, type Tone } from './parts.js';
+import { Age, Badge, Command, type OverviewProps, Problem, Section } from './parts.js';
 import { type Column, Table } from './table.js';
 
 const EVENTS_EVERY_MS = 5000;

@@ -17,7 +17,7 @@ export function verdictOf({ findings }: Overview): string {
 
 /** Shows the view. */
 export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdated: boolean }): VNode {
-  const { findings, operations, volumes } = overview;
+  const { findings, operations } = overview;
   const problems = findings.filter(({ level }) => level === 'wrong');
   const notes = findings.filter(({ level }) => level === 'note');
   const running = (operations ?? []).filter(({ state }) => state === 'running');
@@ -41,7 +41,7 @@ export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdat
         <Projects overview={overview} />
       </Section>
       <Section title="Volumes">
-        <VolumeTable volumes={volumes} />
+        <VolumeTable overview={overview} />
       </Section>
       {notes.length > 0 && <Findings title="Notes" findings={notes} />}
     </>
@@ -49,7 +49,7 @@ export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdat
 }
 
 function Totals({ overview: { hosts, volumes } }: OverviewProps): VNode {
-  const unsaved = volumes.filter(({ fallback }) => fallback === 'none').length;
+  const unsaved = volumes.filter(({ fallback }) => fallback === null).length;
   return (
     <p class="muted">
       {hosts.filter(({ isWell }) => isWell).length} of {count(hosts.length, 'host')} alive ·{' '}

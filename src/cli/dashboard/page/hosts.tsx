@@ -1,37 +1,12 @@
 /** A card for each host and each Ceph pool, with its space, and with what its loss would cost. */
-import type { ComponentChildren, VNode } from 'preact';
+import type { VNode } from 'preact';
 import { few } from '../../../lib/text.js';
 import { count } from '../../output/table.js';
-import type { Fallback, HostView, PoolView, VolumeRow } from '../messages.js';
-import { Age, Badge, Fullness, type OverviewProps, type Tone, VolumeLinks } from './parts.js';
+import { AGE, type Fallback, type HostView, type PoolView, type Tone, type VolumeRow } from '../messages.js';
+import { Age, Badge, Fullness, type OverviewProps, VolumeLinks } from './parts.js';
 
-interface Loss {
-  readonly fallback: Fallback;
-  readonly tone: Tone;
-  /** @param oldest the age of the oldest among the last backups of these volumes */
-  readonly text: (oldest: VNode) => ComponentChildren;
-}
-
-/** The worst is first. */
-const LOSSES: readonly Loss[] = [
-  { fallback: 'none', tone: 'bad', text: () => 'All of these, which have no backup' },
-  {
-    fallback: 'unreliable',
-    tone: 'bad',
-    text: () =>
-      'Perhaps all of these: their backup has failed its verification, or its repository is unknown',
-  },
-  {
-    fallback: 'nearby',
-    tone: 'warn',
-    text: (oldest) => <>Changes since a backup {oldest}, or all if its repository is lost too</>,
-  },
-  {
-    fallback: 'server',
-    tone: 'good',
-    text: (oldest) => <>Only changes since a backup {oldest}</>,
-  },
-];
+const WITHOUT_FALLBACK: Fallback = { tone: 'bad', text: 'All of these, which have no backup', time: '' };
+const WORST_FIRST: readonly Tone[] = ['bad', 'warn', 'busy', 'good'];
 
 /** Shows the cards. */
 export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps): VNode {
@@ -90,13 +65,20 @@ function Losses({
   stored,
   localVolumes,
 }: { stored: readonly VolumeRow[] } & Pick<HostView, 'localVolumes'>): VNode {
-  const items = LOSSES.map(({ fallback, tone, text }) => {
-    const found = stored.filter((volume) => volume.fallback === fallback);
+  const fallbacks = stored
+    .flatMap(({ fallback }) => fallback ?? [])
+    .sort((one, other) => WORST_FIRST.indexOf(one.tone) - WORST_FIRST.indexOf(other.tone));
+  const tones = new Map([WITHOUT_FALLBACK, ...fallbacks].map(({ text, tone }) => [text, tone]));
+  const items = Array.from(tones, ([text, tone]) => {
+    const found = stored.filter(({ fallback }) => (fallback ?? WITHOUT_FALLBACK).text === text);
     if (found.length === 0) return null;
-    const [oldest] = found.map(({ status }) => status.lastBackupAt).sort();
+    const [oldest] = found.map(({ fallback }) => fallback?.time).sort();
+    const [before, after] = text.split(AGE);
     return (
-      <li key={fallback} class={tone}>
-        {text(<Age time={oldest} />)}
+      <li key={text} class={tone}>
+        {before}
+        {after !== undefined && <Age time={oldest} />}
+        {after}
         <VolumeLinks names={found.map(({ name }) => name)} />
       </li>
     );

@@ -2,7 +2,7 @@
 import { type ComponentChildren, createContext, type VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import { size, span } from '../../output/table.js';
-import type { Overview } from '../messages.js';
+import type { Overview, Tone } from '../messages.js';
 
 /** The properties of a view that needs only the overview. */
 export interface OverviewProps {
@@ -11,9 +11,6 @@ export interface OverviewProps {
 
 /** The time of the host, in milliseconds since 1970. */
 export const Now = createContext(0);
-
-/** Each tone has a colour and a sign, for people who cannot tell the colours apart. */
-export type Tone = 'good' | 'warn' | 'bad' | 'busy';
 
 /** Shows a state. */
 export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }): VNode {

@@ -1,19 +1,20 @@
 /** The table of the Compose projects of all hosts. */
 import type { VNode } from 'preact';
-import type { ProjectRow, VolumeRow } from '../messages.js';
+import type { ProjectColumn, ProjectRow, ShownTime, VolumeRow } from '../messages.js';
 import { Age, type OverviewProps, VolumeLinks } from './parts.js';
 import { type Column, Table } from './table.js';
 import { placeOf } from './volumes.js';
 
 interface Row extends ProjectRow {
-  readonly statuses: readonly VolumeRow['status'][];
+  /** Those of its volumes that the plugin knows. */
+  readonly known: readonly VolumeRow[];
 }
 
 /** A project is only as safe as its least protected volume. */
-function oldest(title: string, field: 'lastSnapshotAt' | 'lastBackupAt'): Column<Row> {
-  const timesOf = ({ hasLocalVolume, statuses }: Row) =>
-    statuses
-      .map((status) => status[field] ?? '')
+function oldest({ title }: ShownTime): Column<Row> {
+  const timesOf = ({ hasLocalVolume, known }: Row) =>
+    known
+      .map(({ times }) => times[title]?.time ?? '')
       .concat(hasLocalVolume ? '' : [])
       .sort();
   return {
@@ -28,7 +29,7 @@ function oldest(title: string, field: 'lastSnapshotAt' | 'lastBackupAt'): Column
   };
 }
 
-const columns: readonly Column<Row>[] = [
+const firstColumns: readonly Column<Row>[] = [
   {
     title: 'Project',
     value: ({ name }) => name,
@@ -45,28 +46,34 @@ const columns: readonly Column<Row>[] = [
     value: ({ volumes }) => volumes.join(' '),
     show: ({ volumes }) => <VolumeLinks names={volumes} />,
   },
-  { title: 'Data on', value: ({ statuses }) => [...new Set(statuses.map(placeOf))].join(', ') },
-  oldest('Last snapshot', 'lastSnapshotAt'),
-  oldest('Last backup', 'lastBackupAt'),
   {
-    title: 'Standby',
-    value: ({ standby }) => standby ?? '',
-    show: ({ standby }) =>
-      standby ?? (
-        <span class="muted" title="It needs the label openebs.failover=true">
-          not requested
-        </span>
-      ),
+    title: 'Data on',
+    value: ({ known }) => [...new Set(known.map(({ status }) => placeOf(status)))].join(', '),
   },
 ];
 
+function textColumn({ title, empty, hint }: ProjectColumn): Column<Row> {
+  return {
+    title,
+    value: ({ texts }) => texts[title] ?? '',
+    show: ({ texts }) =>
+      texts[title] ?? (
+        <span class="muted" title={hint}>
+          {empty}
+        </span>
+      ),
+  };
+}
+
 /** Shows the table. */
-export function Projects({ overview: { projects, volumes } }: OverviewProps): VNode {
-  const statuses = new Map(volumes.map(({ name, status }) => [name, status]));
+export function Projects({ overview: { layout, projectColumns, projects, volumes } }: OverviewProps): VNode {
+  const byName = new Map(volumes.map((volume) => [volume.name, volume]));
   const rows = (projects ?? []).map((project) => ({
     ...project,
-    statuses: project.volumes.flatMap((name) => statuses.get(name) ?? []),
+    known: project.volumes.flatMap((name) => byName.get(name) ?? []),
   }));
+  const times = layout.times.filter(({ isColumn }) => isColumn);
+  const columns = [...firstColumns, ...times.map(oldest), ...projectColumns.map(textColumn)];
   const empty = projects ? 'No host has a Compose project.' : 'Unknown while etcd does not answer.';
   return (
     <Table

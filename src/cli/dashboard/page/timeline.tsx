@@ -1,31 +1,38 @@
-/** The snapshots and backups of a volume, the newest first. */
+/** The states to which a volume can return, the newest first. */
 import type { VNode } from 'preact';
-import type { History, PointInTime, VolumeRow } from '../messages.js';
+import type { History, HistorySource, PointInTime, VolumeRow } from '../messages.js';
 import { pathOf, type Polled, usePolled } from './client.js';
 import { Age, Command, Few, Problem } from './parts.js';
 
-const SNAPSHOTS_EVERY_MS = 30_000;
-/** Each list of backups costs requests to the repository. A new backup shows at once all the same. */
-const BACKUPS_EVERY_MS = 600_000;
+interface TimelineProps {
+  readonly volume: VolumeRow;
+  readonly sources: readonly HistorySource[];
+}
 
 /** Shows the timeline. */
-export function Timeline({ volume: { name: volume, status } }: { volume: VolumeRow }): VNode {
-  const version = [status.snapshots, status.lastSnapshotAt, status.state].join();
-  const snapshots = usePolled<History>(pathOf('snapshots', { volume }), SNAPSHOTS_EVERY_MS, version);
-  const backups = usePolled<History>(pathOf('backups', { volume }), BACKUPS_EVERY_MS, status.lastBackupAt);
-  const points = [snapshots, backups]
-    .flatMap(({ value }) => value?.points ?? [])
+export function Timeline({ volume: { name: volume, historyVersions }, sources }: TimelineProps): VNode {
+  // Hooks in a loop are safe here: the sources do not change while the dashboard runs.
+  const histories = sources.map((source) => {
+    const { things, everyMs } = source;
+    return {
+      source,
+      polled: usePolled<History>(pathOf(things, { volume }), everyMs, historyVersions[things]),
+    };
+  });
+  const points = histories
+    .flatMap(({ source, polled }) => (polled.value?.points ?? []).map((point) => ({ ...point, source })))
     .sort((one, other) => Date.parse(other.time) - Date.parse(one.time));
   return (
     <div class="card timeline">
       <Few
         most={12}
         items={points.map((point) => (
-          <Point key={point.type + point.name} {...point} />
+          <Point key={point.source.things + point.name} {...point} />
         ))}
       />
-      <Gaps things="snapshots" {...snapshots} />
-      <Gaps things="backups" {...backups} />
+      {histories.map(({ source, polled }) => (
+        <Gaps things={source.things} {...polled} />
+      ))}
     </div>
   );
 }
@@ -38,13 +45,13 @@ function Gaps({ things, value, error }: Polled<History> & { things: string }): V
   return value.points.length === 0 ? <p class="muted">It has no {things}.</p> : null;
 }
 
-function Point({ command, details, name, time, type }: PointInTime): VNode {
+function Point({ command, details, name, time, source }: PointInTime & { source: HistorySource }): VNode {
   return (
-    <details class={type === 'backup' ? 'good' : 'busy'}>
+    <details class={source.tone}>
       <summary>
         <Age time={time} />
         <strong>
-          {type === 'backup' ? 'Backup' : 'Snapshot'} {name}
+          {source.label} {name}
         </strong>
         <span class="muted">{details}</span>
       </summary>

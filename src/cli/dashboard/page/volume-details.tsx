@@ -1,13 +1,21 @@
 /** The view of one volume. */
 import type { ComponentChildren, VNode } from 'preact';
 import { few } from '../../../lib/text.js';
-import type { VolumeRow } from '../messages.js';
+import {
+  type HistorySource,
+  type ShownTime,
+  VOLUME,
+  type VolumeCommand,
+  type VolumeRow,
+} from '../messages.js';
 import { VolumeButtons } from './actions.js';
 import { Operations } from './activity.js';
 import { LiveIo } from './live-io.js';
 import { Age, Command, type OverviewProps, Problem, Section } from './parts.js';
 import { Timeline } from './timeline.js';
-import { LastBackup, State, Used } from './volumes.js';
+import { State, Used, VolumeAge } from './volumes.js';
+
+const REMOVE: VolumeCommand = { purpose: 'Remove it', words: ['volume', 'rm', VOLUME] };
 
 /** Shows the view. */
 export function VolumeDetails({ name, overview }: OverviewProps & { name: string }): VNode {
@@ -18,7 +26,8 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
         There is no such volume. It may be in the <a href="#/volumes">trash</a>.
       </p>
     );
-  const { backupProblems = [], clone, error, populating, resize, skippedSnapshot } = volume.status;
+  const { clone, error, populating, resize } = volume.status;
+  const { actions, commands, histories, times } = overview.layout;
   const own = (overview.operations ?? []).filter(({ subject }) => subject === name);
   const operations = own.filter((one) => one.state === 'running' || one === own.at(-1));
   return (
@@ -27,13 +36,13 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
         <h1>
           {name} <State {...volume} />
         </h1>
-        <VolumeButtons volume={volume} />
+        <VolumeButtons volume={volume} actions={actions} />
       </div>
-      {[error, skippedSnapshot, ...backupProblems.map(({ text }) => text)].map((text) => (
+      {[error, ...volume.problems].map((text) => (
         <Problem text={text} />
       ))}
       {[clone, populating, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
-      <Facts {...volume} />
+      <Facts volume={volume} times={times.filter(({ isFact }) => isFact)} />
       {operations.length > 0 && (
         <Section title="Last operation">
           <Operations operations={operations} />
@@ -42,17 +51,24 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
       <Section title="Reads and writes">
         <LiveIo volume={name} />
       </Section>
-      <Section title="Snapshots and backups">
-        <Timeline volume={volume} />
-      </Section>
+      {histories.length > 0 && (
+        <Section title={titleOf(histories)}>
+          <Timeline volume={volume} sources={histories} />
+        </Section>
+      )}
       <Section title="Commands">
-        <Commands name={name} />
+        <Commands name={name} commands={[...commands, REMOVE]} />
       </Section>
     </>
   );
 }
 
-function Facts(volume: VolumeRow): VNode {
+function titleOf(histories: readonly HistorySource[]): string {
+  const text = histories.map(({ things }) => things).join(' and ');
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+function Facts({ volume, times }: { volume: VolumeRow; times: readonly ShownTime[] }): VNode {
   const { containers, createdAt, status } = volume;
   const { attachedHost = '', host = '', pool = '' } = status;
   const facts: Record<string, ComponentChildren> = {
@@ -62,9 +78,8 @@ function Facts(volume: VolumeRow): VNode {
     Containers: few(containers) || '–',
     'File system': status.fs,
     Created: <Age time={createdAt} />,
-    'Last backup': <LastBackup {...volume} />,
-    'Last verification': <Age time={status.backupVerifiedAt} />,
   };
+  for (const { title } of times) facts[title] = <VolumeAge volume={volume} title={title} />;
   return (
     <dl class="card facts">
       {Object.entries(facts).map(([title, value]) => (
@@ -77,20 +92,14 @@ function Facts(volume: VolumeRow): VNode {
   );
 }
 
-function Commands({ name }: { name: string }): VNode {
-  const commands = {
-    'Back it up every day': ['volume', 'update', name, '-o', 'backup=daily:7'],
-    'Verify its last backup': ['backup', 'verify', name],
-    'Move it to another host': ['volume', 'move', name, 'HOST', '--restart'],
-    'Remove it': ['volume', 'rm', name],
-  };
+function Commands({ name, commands }: { name: string; commands: readonly VolumeCommand[] }): VNode {
   return (
     <dl class="card commands">
-      {Object.entries(commands).map(([title, words]) => (
+      {commands.map(({ purpose, words }) => (
         <>
-          <dt>{title}</dt>
+          <dt>{purpose}</dt>
           <dd>
-            <Command words={words} />
+            <Command words={words.map((word) => (word === VOLUME ? name : word))} />
           </dd>
         </>
       ))}

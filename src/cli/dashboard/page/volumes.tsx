@@ -4,7 +4,7 @@ import { useContext } from 'preact/hooks';
 import { few } from '../../../lib/text.js';
 import type { DeletedVolumeView } from '../../../volumes/trash/deleted-volumes.js';
 import { size, span } from '../../output/table.js';
-import type { VolumeRow } from '../messages.js';
+import type { ShownTime, VolumeRow } from '../messages.js';
 import { RestoreButton } from './actions.js';
 import { Age, Badge, Fullness, Now, type OverviewProps, Section, VolumeLink } from './parts.js';
 import { type Column, Table } from './table.js';
@@ -39,11 +39,12 @@ export function Used({ status }: VolumeRow): VNode {
   return <Fullness usedBytes={usedBytes} sizeBytes={sizeBytes} share={shareOf(status)} />;
 }
 
-/** Shows the age of the last backup of a volume, and whether one has failed or is overdue. */
-export function LastBackup({ status: { lastBackupAt, backupProblems: [problem] = [] } }: VolumeRow): VNode {
+/** Shows the age of one of the times that the services report for a volume, and its problem. */
+export function VolumeAge({ volume, title }: { volume: VolumeRow; title: string }): VNode {
+  const { time, problem } = volume.times[title] ?? {};
   return (
     <>
-      <Age time={lastBackupAt} /> {problem && <Badge tone="bad">{problem.kind}</Badge>}
+      <Age time={time} /> {problem !== undefined && <Badge tone="bad">{problem}</Badge>}
     </>
   );
 }
@@ -60,13 +61,15 @@ const volumeColumns: readonly Column<VolumeRow>[] = [
     title: 'Belongs to',
     value: ({ containers, projects }) => few(projects.length > 0 ? projects : containers, 2),
   },
-  {
-    title: 'Last snapshot',
-    value: ({ status }) => timeOf(status.lastSnapshotAt),
-    show: ({ status }) => <Age time={status.lastSnapshotAt} />,
-  },
-  { title: 'Last backup', value: ({ status }) => timeOf(status.lastBackupAt), show: LastBackup },
 ];
+
+function timeColumn({ title }: ShownTime): Column<VolumeRow> {
+  return {
+    title,
+    value: ({ times }) => timeOf(times[title]?.time),
+    show: (volume) => <VolumeAge volume={volume} title={title} />,
+  };
+}
 
 const trashColumns: readonly Column<DeletedVolumeView>[] = [
   { title: 'Volume', value: ({ name }) => name },
@@ -86,23 +89,22 @@ function TimeLeft({ until }: { until: string }): VNode {
 }
 
 /** Shows the table of the volumes. */
-export function VolumeTable({ volumes }: { volumes: readonly VolumeRow[] }): VNode {
+export function VolumeTable({ overview: { layout, volumes } }: OverviewProps): VNode {
+  const columns = [...volumeColumns, ...layout.times.filter(({ isColumn }) => isColumn).map(timeColumn)];
   const empty = 'There are no volumes yet. Create one: docker volume create -d openebs -o size=20G db';
-  return (
-    <Table things="volumes" rows={volumes} columns={volumeColumns} keyOf={({ name }) => name} empty={empty} />
-  );
+  return <Table things="volumes" rows={volumes} columns={columns} keyOf={({ name }) => name} empty={empty} />;
 }
 
 /** Shows the view. */
-export function Volumes({ overview: { trash, volumes } }: OverviewProps): VNode {
+export function Volumes({ overview }: OverviewProps): VNode {
   return (
     <>
       <h1>Volumes</h1>
-      <VolumeTable volumes={volumes} />
+      <VolumeTable overview={overview} />
       <Section title="Trash">
         <Table
           things="deleted volumes"
-          rows={trash}
+          rows={overview.trash}
           columns={trashColumns}
           keyOf={({ id }) => id}
           empty="The trash is empty."

@@ -1,8 +1,10 @@
 /** What `status` says about the backups of volumes. */
+import type { AnswerOf } from '../../../admin/contract.js';
 import type { VolumeMessage } from '../../../admin/messages.js';
+import { getIfAnswered } from '../../../cli/clients.js';
 import { few } from '../../../lib/text.js';
 import { count, span } from '../../../cli/output/table.js';
-import { type Documents, type Finding, wrong } from '../../../cli/status/finding.js';
+import { type Finding, type StatusPart, type StatusSources, wrong } from '../../../cli/status/finding.js';
 
 type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
 
@@ -22,8 +24,24 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
     'remove the cause before the repository is full. The next scheduled backup tries again',
 };
 
+export async function readStatus({ admin, documents }: StatusSources): Promise<StatusPart> {
+  const {
+    cluster,
+    volumes: { volumes },
+  } = await documents;
+  const answer = cluster.etcd.usable ? await getIfAnswered(admin, '/v1/notifications') : undefined;
+  return {
+    findings: [...backupFindings(volumes, answer?.notifications ?? [])],
+    lines: [['backups', backupsLine(volumes, Date.now())]],
+    volumeCounts: { backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length },
+  };
+}
+
 /** Reports backups and verifications that have failed or are overdue, and URLs that the plugin cannot call. */
-export function* backupFindings({ volumes: { volumes }, notifications }: Documents): Generator<Finding> {
+export function* backupFindings(
+  volumes: readonly VolumeMessage[],
+  notifications: AnswerOf<'GET', '/v1/notifications'>['notifications'],
+): Generator<Finding> {
   yield* sharedFindings(volumes);
   for (const { name, status } of volumes) {
     const { backupProblems = [], lastBackupAt } = status;
@@ -31,7 +49,7 @@ export function* backupFindings({ volumes: { volumes }, notifications }: Documen
     for (const { kind, text } of withoutConsequences(backupProblems).filter((one) => !isShared(one)))
       yield wrong(`volume ${name}`, text, remedies[kind](name), kind === 'failed' ? last : '');
   }
-  for (const { kind, failure, server } of notifications?.notifications ?? [])
+  for (const { kind, failure, server } of notifications)
     if (server === undefined)
       yield wrong(
         `notification ${kind}`,

@@ -1,9 +1,22 @@
 /** Finds the projects and containers of all hosts that have asked for failover, and cannot have it. */
-import { type Documents, type Finding, note, wrong } from '../../../cli/status/finding.js';
+import { getIfAnswered } from '../../../cli/clients.js';
+import {
+  type Finding,
+  note,
+  type StatusPart,
+  type StatusSources,
+  wrong,
+} from '../../../cli/status/finding.js';
+import type { FailoverView } from '../view.js';
+
+export async function readStatus({ admin }: StatusSources): Promise<StatusPart> {
+  const answer = await getIfAnswered(admin, '/v1/failovers');
+  return { findings: [...failoverFindings(answer?.failovers ?? [])] };
+}
 
 /** Reports nothing about those that are protected or stopped. */
-export function* failoverFindings({ failovers }: Documents): Generator<Finding> {
-  for (const { kind, name, host, state, problems } of failovers?.failovers ?? []) {
+export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
+  for (const { kind, name, host, state, problems } of failovers) {
     const object = `${kind} ${name}`;
     const cause = problems.map((problem) => `: ${problem}`).join('');
     if (state === 'unprotected')

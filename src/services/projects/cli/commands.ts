@@ -3,7 +3,7 @@ import { type Command, flag, withOptions } from '../../../cli/command-line/decla
 import { text } from '../../../cli/command-line/values.js';
 import { ABOUT_NODE, nodeName } from '../../../cli/commands/shared.js';
 
-const project = text('PROJECT', async (admin) => {
+export const projectName = text('PROJECT', async (admin) => {
   const { projects } = await admin.get('/v1/projects');
   return projects.map(({ name }) => name);
 });
@@ -13,6 +13,11 @@ const snapshot = text('SNAPSHOT', async (admin) => {
   return [...new Set(projects.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)))];
 });
 
+/** Explains the table of `project ls PROJECT` in the help. */
+export const ABOUT_SNAPSHOT_LIST =
+  'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
+  'USABLE says whether the images and the data of a snapshot still exist.';
+
 /** The commands `project ...`. */
 export const projectCommands: readonly Command[] = [
   withOptions({
@@ -21,7 +26,7 @@ export const projectCommands: readonly Command[] = [
     details:
       'Keeps the openebs volumes of the project at one point in time, its images, the configuration of its containers, its\n' +
       'Compose files and .env. Names what it cannot keep. Run it on the host of the project, before you edit the files.',
-    arguments: [{ type: project }, { type: text('NAME'), isOptional: true }],
+    arguments: [{ type: projectName }, { type: text('NAME'), isOptional: true }],
     options: { yes: flag('Do not ask, however long writers will wait', 'y') },
     load: async () => (await import('./snapshots.js')).snapshotProject,
   }),
@@ -31,7 +36,7 @@ export const projectCommands: readonly Command[] = [
     details:
       'Restores data, images, containers and files, and starts what ran before. It needs no registry. It keeps the newer state\n' +
       'as a snapshot, so you can undo the rollback. By default, SNAPSHOT is the newest one that no rollback has made.',
-    arguments: [{ type: project }, { type: snapshot, isOptional: true }],
+    arguments: [{ type: projectName }, { type: snapshot, isOptional: true }],
     load: async () => (await import('./snapshots.js')).rollBackProject,
   },
   withOptions({
@@ -42,18 +47,15 @@ export const projectCommands: readonly Command[] = [
       'small files that it mounts read-only go along. If it does not start there, it runs on its old host again.\n' +
       'If you name the host on which it runs, only its volumes move there.\n' +
       `Both hosts need CLUSTER_API=on. ${ABOUT_NODE}`,
-    arguments: [{ type: project }, { type: nodeName }],
+    arguments: [{ type: projectName }, { type: nodeName }],
     options: { force: flag('Move it although local volumes or files stay behind') },
     load: async () => (await import('./move.js')).moveProject,
   }),
   withOptions({
     name: 'project ls',
-    summary: 'List Compose projects with their standbys, or the snapshots of one',
-    details:
-      'Lists the projects of this host, and all projects and containers of the cluster with the label openebs.failover=true.\n' +
-      'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
-      'USABLE says whether the images and the data of a snapshot still exist.',
-    arguments: [{ type: project, isOptional: true }],
+    summary: 'List the Compose projects of this host, or the snapshots of one',
+    details: ABOUT_SNAPSHOT_LIST,
+    arguments: [{ type: projectName, isOptional: true }],
     options: { quiet: flag('Only display names', 'q') },
     isReadOnly: true,
     load: async () => (await import('./snapshots.js')).listProjects,
@@ -64,7 +66,7 @@ export const projectCommands: readonly Command[] = [
     summary: 'Delete snapshots of a Compose project',
     details:
       'Also deletes the snapshots of the volumes, and images that only they have kept. The project does not change.',
-    arguments: [{ type: project }, { type: snapshot, isRepeated: true }],
+    arguments: [{ type: projectName }, { type: snapshot, isRepeated: true }],
     load: async () => (await import('./snapshots.js')).removeProjectSnapshots,
   },
 ];

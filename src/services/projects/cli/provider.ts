@@ -4,6 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import type { InputOf } from '../../../admin/contract.js';
+import { splitGlobals } from '../../../cli/command-line/docker-globals.js';
+import type { RunHidden } from '../../../cli/extension.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { few, quote } from '../../../lib/text.js';
 import type { Service } from '../manifest.js';
@@ -19,7 +21,7 @@ import {
 import { followOperation } from '../../../cli/operations.js';
 import { plainLines, size, span } from '../../../cli/output/table.js';
 import { CHANGE_TIMEOUT_MS, describeProject, OPERATION_TIMEOUT_MS } from './snapshots.js';
-import type { ComposeCall } from './compose-call.js';
+import { type ComposeCall, findCompose, readComposeCall } from './compose-call.js';
 import { readConfiguration } from './configuration.js';
 
 const DEFAULTS = { keep: '5', 'max-hold': '30s' };
@@ -62,6 +64,16 @@ export interface ProviderProcess extends Pick<ProcessContext, 'print'> {
   /** Rejects with a Failure if Compose uses the engine of another host. Only `up` needs the plugin. */
   connect(): Promise<CommandContext>;
 }
+
+/** The hidden command `compose`. Compose does not pass docker's own flags on, so they come from its command line. */
+export const answerCompose: RunHidden = async (call) => {
+  const compose = await findCompose();
+  const provider: ProviderProcess = {
+    print: (text) => call.print(text),
+    connect: () => call.connect(splitGlobals(compose?.args ?? []).globals),
+  };
+  return runProvider(call.args, provider, compose && readComposeCall(compose, call.env));
+};
 
 /**
  * Answers a call of Compose. An error makes Compose stop before it changes the services that depend on the provider.

@@ -26,7 +26,6 @@ import { span, table } from '../../../cli/output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
 import { type ComposeProject, readConfiguration } from './configuration.js';
 import { type Restored, restoreFiles } from './project-files.js';
-import { withStandbys } from '../../failover/cli/standbys.js';
 
 /** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
 export const CHANGE_TIMEOUT_MS = 5 * 60_000;
@@ -222,26 +221,34 @@ function damagedNote(project: string, damaged: readonly string[]): string {
 
 /** Runs `project ls`. */
 export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
-  const listed = await context.admin.get('/v1/projects');
-  const projects = listed.projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
+  const projects = await readProjects(context);
   const names = projects.map(({ name }) => name);
   if (project !== undefined) {
     const view = projects.find(({ name }) => name === project);
     if (!view) throw notFound('project', project, names);
     return listSnapshots(view, options);
   }
-  if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
-  const standbys = await context.admin.get('/v1/failovers');
-  const rows = projects.map((one) => {
-    const newest = one.snapshots.at(-1);
-    return [one.name, String(one.containers.length), countSnapshots(one), newest ? ageOf(newest) : ''];
-  });
-  const text = table(
-    ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST', 'HOST', 'STANDBY'],
-    withStandbys(rows, standbys),
-  );
-  return { document: { projects, failovers: standbys.failovers }, items: projects, text };
+  const text = options.quiet ? lines(names) : table(projectHeads, projects.map(projectRow));
+  return { document: { projects }, items: projects, text };
 };
+
+/** Returns the projects of this host. */
+export async function readProjects({ admin }: CommandContext): Promise<ListedProject[]> {
+  const { projects } = await admin.get('/v1/projects');
+  return projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
+}
+
+export const projectHeads = ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'];
+
+export function projectRow(project: ListedProject): readonly string[] {
+  const newest = project.snapshots.at(-1);
+  return [
+    project.name,
+    String(project.containers.length),
+    countSnapshots(project),
+    newest ? ageOf(newest) : '',
+  ];
+}
 
 function listSnapshots({ name, snapshots, damaged }: ListedProject, { quiet }: QuietOption): Output {
   const rows = snapshots.map((one) => [

@@ -1,11 +1,27 @@
 /** Finds the Compose projects whose snapshot, rollback or move is in progress or has failed, and the snapshots that cannot be used. */
-import { type Documents, type Finding, note, wrong } from '../../../cli/status/finding.js';
+import {
+  type Documents,
+  type Finding,
+  note,
+  type StatusPart,
+  type StatusSources,
+  wrong,
+} from '../../../cli/status/finding.js';
+import type { ProjectProblem } from '../project-requests.js';
 
 const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
+export async function readStatus({ documents, readSlow }: StatusSources): Promise<StatusPart> {
+  // The plugin lists the snapshots of volumes for this answer, also in Ceph.
+  const [known, answer] = await Promise.all([documents, readSlow('/v1/project-problems')]);
+  return { findings: [...projectFindings(known, answer?.problems ?? [])] };
+}
+
 /** Reports the problems of this host's projects, and the last operation of each project, unless it has succeeded or was canceled. */
-export function* projectFindings({ health, operations, projects }: Documents): Generator<Finding> {
-  const problems = projects?.problems ?? [];
+function* projectFindings(
+  { health, operations }: Documents,
+  problems: readonly ProjectProblem[],
+): Generator<Finding> {
   for (const { kind, project, what, todo } of problems)
     yield (kind === 'rollback' ? wrong : note)(`project ${project}`, what, todo);
   const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);

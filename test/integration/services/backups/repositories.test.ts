@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { redactText } from '../../../../src/admin/redact.js';
 import { createRouter } from '../../../../src/admin/router.js';
 import { repositoryRoutes } from '../../../../src/services/backups/admin-routes.js';
+import { cli } from '../../../../src/services/backups/cli/index.js';
 import type { BackupIdentity } from '../../../../src/services/backups/format.js';
 import { createCatalog } from '../../../../src/services/backups/repositories/catalog.js';
 import {
@@ -115,6 +116,7 @@ async function backup(words: string, input: string | null = null): Promise<[numb
     args: ['openebs', 'backup', ...words.split(' '), '--socket', path.join(folder, 'admin.sock')],
     env: { HOME: folder },
     version: '0.1.0',
+    extensions: [cli],
     isRoot: true,
     input: { isTerminal: false, readLine: () => Promise.resolve(input) },
     print,

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { adminClientOf } from '../../../../src/cli/clients.js';
 import { scripts } from '../../../../src/cli/command-line/completion-scripts.js';
 import { complete, socketOf } from '../../../../src/cli/command-line/completion.js';
+import { commandTableOf } from '../../../../src/cli/commands/all.js';
 
 const node = (id: string, hostname: string) => ({ id, hostname });
 const answers: Readonly<Record<string, unknown>> = {
@@ -12,13 +13,14 @@ const answers: Readonly<Record<string, unknown>> = {
   '/v1/cluster/state-backups': { backups: [{ file: '/b/1' }] },
 };
 const admin = adminClientOf(({ path }) => Promise.resolve(answers[path]));
+const table = commandTableOf([]);
 const silent = { get: () => Promise.reject(new Error('no answer')) };
 
 async function texts(
   words: readonly string[],
-  from: Parameters<typeof complete>[1] = admin,
+  from: Parameters<typeof complete>[2] = admin,
 ): Promise<string[]> {
-  const lines = (await complete(words, from)).split('\n');
+  const lines = (await complete(table, words, from)).split('\n');
   expect(lines.at(-1)).toBe('');
   return lines.slice(0, -1).map((line) => line.split('\t')[0] ?? '');
 }
@@ -32,9 +34,6 @@ describe('completion', () => {
         'pool',
         'operation',
         'schedule',
-        'project',
-        'snapshot',
-        'backup',
         'cluster',
         'dashboard',
         'doctor',
@@ -52,7 +51,7 @@ describe('completion', () => {
     [['v'], ['volume', 'version', ':4']],
     [
       ['volume', ''],
-      ['ls', 'inspect', 'rm', 'restore', 'resize', 'move', 'update', 'forget', 'import', ':4'],
+      ['ls', 'inspect', 'rm', 'restore', 'resize', 'update', 'forget', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],
@@ -146,8 +145,8 @@ describe('completion', () => {
   });
 
   it('describes commands and options', async () => {
-    expect(await complete(['doc'], admin)).toMatch(/^doctor\tCheck whether this host/);
-    expect(await complete(['volume', 'ls', '-'], admin)).toContain(
+    expect(await complete(table, ['doc'], admin)).toMatch(/^doctor\tCheck whether this host/);
+    expect(await complete(table, ['volume', 'ls', '-'], admin)).toContain(
       '--quiet\tOnly display names; with --deleted, IDs\n',
     );
   });

@@ -3,11 +3,11 @@ import { flag, globalOptions } from '../../../../src/cli/command-line/declaratio
 import { helpOf, termOfOption, usageOf } from '../../../../src/cli/command-line/help.js';
 import { parseCommandLine, toCommanderOption } from '../../../../src/cli/command-line/parser.js';
 import { Failure } from '../../../../src/cli/command.js';
-import { commands } from '../../../../src/cli/commands/all.js';
+import { commands, commandTable } from '../../../support/commands.js';
 
 function failureOf(...args: string[]): Failure {
   try {
-    parseCommandLine(args);
+    parseCommandLine(commandTable, args);
   } catch (reason) {
     expect(reason).toBeInstanceOf(Failure);
     return reason as Failure;
@@ -16,7 +16,7 @@ function failureOf(...args: string[]): Failure {
 }
 
 function callOf(...args: string[]) {
-  const parsed = parseCommandLine(args);
+  const parsed = parseCommandLine(commandTable, args);
   if (parsed.kind !== 'call') throw new Error('the arguments ask for help');
   return { words: parsed.command.name, ...parsed.call };
 }
@@ -73,7 +73,7 @@ describe('parseCommandLine', () => {
       ['volume', 'inspect'],
     ],
   ])('returns help for %j', (args, words) => {
-    expect(parseCommandLine(args)).toEqual({ kind: 'help', text: helpOf(words) });
+    expect(parseCommandLine(commandTable, args)).toEqual({ kind: 'help', text: helpOf(commandTable, words) });
   });
 
   it('distinguishes a command from a longer one that starts with the same words', () => {
@@ -91,7 +91,7 @@ describe('parseCommandLine', () => {
     ['node rm', 'cluster remove-node'],
     ['cluster token rm', 'cluster token revoke'],
   ])('treats %s as an alias of %s', (alias, words) => {
-    expect(helpOf(alias.split(' '))).toBe(helpOf(words.split(' ')));
+    expect(helpOf(commandTable, alias.split(' '))).toBe(helpOf(commandTable, words.split(' ')));
     expect(callOf(...alias.split(' '), ...(words === 'cluster status' ? [] : ['x'])).words).toBe(words);
   });
 
@@ -157,20 +157,20 @@ describe('parseCommandLine', () => {
 
 describe('the help', () => {
   it("begins with Docker's own commands and with volumes, and has the maintenance of the cluster near the end", () => {
-    expect(helpOf([])).toMatch(
+    expect(helpOf(commandTable, [])).toMatch(
       /docker volume create -d openebs[^]*--context openebs[^]*Volumes:\n {2}volume ls[^]*doctor[^]*cluster init[^]*cluster ca/,
     );
   });
 
   it('lists all commands, or those of a group', () => {
-    for (const command of commands) expect(helpOf([])).toContain(`  ${command.name} `);
-    expect(helpOf(['volume'])).toContain('volume inspect');
-    expect(helpOf(['volume'])).not.toContain('node ls');
+    for (const command of commands) expect(helpOf(commandTable, [])).toContain(`  ${command.name} `);
+    expect(helpOf(commandTable, ['volume'])).toContain('volume inspect');
+    expect(helpOf(commandTable, ['volume'])).not.toContain('node ls');
   });
 
   it('lists all options of a command', () => {
     for (const command of commands) {
-      const text = helpOf(command.name.split(' '));
+      const text = helpOf(commandTable, command.name.split(' '));
       expect(text).toContain(`Usage:  docker openebs ${usageOf(command)}\n`);
       expect(text).toContain(command.summary);
       for (const [field, option] of Object.entries({ ...command.options, ...globalOptions }))
@@ -192,7 +192,10 @@ describe('the help', () => {
   });
 
   it('fits into a terminal of 130 columns', () => {
-    const texts = [helpOf([]), ...commands.map((command) => helpOf(command.name.split(' ')))];
+    const texts = [
+      helpOf(commandTable, []),
+      ...commands.map((command) => helpOf(commandTable, command.name.split(' '))),
+    ];
     for (const line of texts.join('\n').split('\n')) expect(line.length).toBeLessThanOrEqual(130);
   });
 });

@@ -1,30 +1,66 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { fallbackOf } from '../../../../src/cli/dashboard/overview.js';
+import { adminClientOf } from '../../../../src/cli/clients.js';
+import { createOverviewReader } from '../../../../src/cli/dashboard/overview.js';
 import { keepRecent } from '../../../../src/cli/dashboard/shared-calls.js';
-import type { RepositoryView } from '../../../../src/services/backups/repositories/repository-service.js';
-import { stub } from '../../../support/stub.js';
+import type { ServiceViews } from '../../../../src/cli/service-views.js';
+import { note } from '../../../../src/cli/status/finding.js';
+import { aliveNode } from '../../../support/messages.js';
 
-const repositories = [
-  stub<RepositoryView>({ name: 'cloud', kind: 's3', url: 's3:https://web10/web1' }),
-  stub<RepositoryView>({ name: 'minio', kind: 's3', url: 's3:http://WEB1.lan:9000/all' }),
-  stub<RepositoryView>({ name: 'box', kind: 'sftp', url: 'sftp:me@10.0.0.1:/srv' }),
-  stub<RepositoryView>({ name: 'usb', kind: 'directory', url: '/mnt' }),
-];
-const saved = { lastBackupAt: '2026-01-01T00:00:00Z', lastBackupIn: 'cloud' };
+const inventory = {
+  node: 'a',
+  containers: [{ name: 'shop-db', project: 'shop', volumes: ['db'] }],
+  localVolumes: [],
+};
+const answers: Record<string, unknown> = {
+  '/v1/health': { version: '1', problems: {} },
+  '/v1/cluster': { node: 'a', etcd: { usable: true } },
+  '/v1/nodes': { nodes: [aliveNode('a', 'web1', { self: true })] },
+  '/v1/volumes': { volumes: [{ name: 'db', status: {} }] },
+  '/v1/inventory': { hosts: [inventory] },
+};
 
-it.each([
-  ['none', {}],
-  ['server', saved],
-  ['server', { ...saved, backupProblems: [{ kind: 'failed', text: '' }] }],
-  ['nearby', { ...saved, lastBackupIn: 'minio' }],
-  ['nearby', { ...saved, lastBackupIn: 'box' }],
-  ['nearby', { ...saved, lastBackupIn: 'usb', backupRepository: 'cloud' }],
-  ['unreliable', { ...saved, lastBackupIn: 'removed' }],
-  ['unreliable', { ...saved, backupProblems: [{ kind: 'verification failed', text: '' }] }],
-] as const)('the fallback is %s for %j', (fallback, status) => {
-  expect(fallbackOf(status, { repositories }, { hostname: 'web1.example.com', address: '10.0.0.1' })).toBe(
-    fallback,
-  );
+it('joins what the services say, and reuses their slow answers', async () => {
+  const asked: string[] = [];
+  const admin = adminClientOf(({ path }) => {
+    asked.push(path);
+    return path in answers ? Promise.resolve(answers[path]) : Promise.reject(new Error('no answer'));
+  });
+  const serviceOf = (title: string): ServiceViews => ({
+    async readStatus({ readSlow }) {
+      await readSlow('/v1/services');
+      return { findings: [note(title, 'works')] };
+    },
+    dashboard: {
+      layout: { times: [{ title, isColumn: true, isFact: false }] },
+      readOverview: () =>
+        Promise.resolve({
+          notesOn: ({ name }) => ({
+            times: { [title]: { time: 'noon' } },
+            problems: [`${title} of ${name}`],
+          }),
+          projectColumn: { title, empty: '', hint: '' },
+          projectTexts: [{ host: 'web1', kind: 'container', name: 'single', text: 'yes' }],
+        }),
+    },
+  });
+  const read = createOverviewReader(admin, [serviceOf('One'), serviceOf('Two')]);
+  await read();
+  expect(await read()).toMatchObject({
+    findings: [{ object: 'One' }, { object: 'Two' }],
+    layout: { times: [{ title: 'One' }, { title: 'Two' }] },
+    volumes: [
+      {
+        times: { One: { time: 'noon' }, Two: { time: 'noon' } },
+        problems: ['One of db', 'Two of db'],
+        fallback: null,
+      },
+    ],
+    projects: [
+      { name: 'shop', volumes: ['db'] },
+      { name: 'single', texts: { One: 'yes', Two: 'yes' } },
+    ],
+  });
+  expect(asked.filter((path) => path === '/v1/services')).toHaveLength(1);
 });
 
 it('a slow source is asked once at a time, and delays the overview only when its last answer is too old', async () => {

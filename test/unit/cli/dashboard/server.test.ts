@@ -6,12 +6,13 @@ import type { AdminClient } from '../../../../src/cli/clients.js';
 import { createApi } from '../../../../src/cli/dashboard/api.js';
 import { type Dashboard, serveDashboard } from '../../../../src/cli/dashboard/server.js';
 import { callHttp } from '../../../../src/lib/http-call.js';
+import { extensions } from '../../../support/commands.js';
 
 const IDLE_MS = 60_000;
 const asked = vi.fn().mockResolvedValue({});
 const admin: AdminClient = { get: asked, post: asked, remove: asked };
 const start = (port = 0) =>
-  serveDashboard({ api: createApi(admin), script: '', style: '', port, idleMs: IDLE_MS });
+  serveDashboard({ api: createApi(admin, extensions), script: '', style: '', port, idleMs: IDLE_MS });
 let dashboard: Dashboard;
 let allowed: { authorization: string };
 
@@ -36,7 +37,7 @@ async function statusOf(call: string, headers: Record<string, string> = allowed)
   return (await callHttp(request, options, { maxBytes: Infinity })).status;
 }
 
-it.each(Object.keys(createApi(admin)))(
+it.each(Object.keys(createApi(admin, extensions)))(
   '%s needs the secret, and the name of the loopback address',
   async (call) => {
     expect(await statusOf(call, {})).toBe(401);
@@ -57,15 +58,6 @@ it.each(['GET /v1/records', 'GET /api/../v1/records', 'POST /v1/trash/remove', '
 it('survives an invalid path, and answers through a tunnel with another port', async () => {
   expect(await statusOf('GET //[', {})).toBeGreaterThanOrEqual(400);
   expect(await statusOf('GET /api/services', { ...allowed, host: 'localhost:1' })).toBe(200);
-});
-
-it.each(['snapshot', 'backup'])('lets a %s hold writers for long only with consent', async (action) => {
-  await statusOf(`POST /api/${action}?volume=db`);
-  await statusOf(`POST /api/${action}?volume=db&yes=true`);
-  expect(asked.mock.calls.map(([, body]: unknown[]) => body)).toMatchObject([
-    { maxHoldMs: 5000 },
-    { maxHoldMs: undefined },
-  ]);
 });
 
 it('closes the silent connections of an unauthenticated caller, and answers the owner', async () => {

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { HealthMessage, NodeMessage, ObservedMessage } from '../../../../src/admin/messages.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
-import type { Documents } from '../../../../src/cli/status/finding.js';
+import type { Documents, Status } from '../../../../src/cli/status/finding.js';
 import { aliveNode } from '../../../support/messages.js';
 
 const policy = { name: 'services', from: 'default', running: true, problem: null };
@@ -328,13 +328,14 @@ describe('the findings of "cluster status"', () => {
 
 describe('the text of the status', () => {
   it('begins with the verdict, and has one line for a healthy etcd', () => {
-    expect(textOf(well, findingsOf(well))).toBe(
+    const status: Status = { ...well, parts: [{ findings: [], lines: [['copies', 'none']] }] };
+    expect(textOf(status, findingsOf(status))).toBe(
       [
         'All is well.',
         '',
         'hosts         2 alive: a (this host), b',
         'volumes       2: 2 ready; 1 attached',
-        'backups       none: no volume has a backup ("docker openebs backup --help")',
+        'copies        none',
         'registrator   ready: 1 policy, 7 keys',
         'etcd          answers at https://127.0.0.1:23790 (run by the plugin)',
         'plugin        0.1.0',

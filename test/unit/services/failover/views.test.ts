@@ -2,7 +2,6 @@
 import { describe, expect, it } from 'vitest';
 import { withStandbys } from '../../../../src/services/failover/cli/standbys.js';
 import { failoverFindings } from '../../../../src/services/failover/cli/status.js';
-import type { Documents } from '../../../../src/cli/status/finding.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { listFailovers } from '../../../../src/services/failover/view.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
@@ -50,7 +49,7 @@ describe('the standby of a project', () => {
   ])('with %o is "%s"', (change, shown, levels) => {
     const failovers = messageOf(change);
     expect(withStandbys([['shop', '1', '0', '']], failovers)).toEqual([['shop', '1', '0', '', 'one', shown]]);
-    expect([...failoverFindings(stub<Documents>({ failovers }))].map(({ level }) => level)).toEqual(levels);
+    expect([...failoverFindings(failovers.failovers)].map(({ level }) => level)).toEqual(levels);
   });
 
   it('tells the projects of this host from those with the same name, and lists each problem', () => {

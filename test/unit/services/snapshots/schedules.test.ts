@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { volumeFindings } from '../../../../src/cli/status/volume-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
+import { snapshotFindings } from '../../../../src/services/snapshots/cli/status.js';
 import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import { VolumeUse } from '../../../../src/volumes/space/volume-use.js';
 import { UndoCluster } from '../../../fakes/undo-cluster.js';
@@ -52,7 +53,8 @@ function findingsOf(cluster: UndoCluster): string[] {
     nodes: stub<Documents['nodes']>({ nodes: [] }),
     volumes: { volumes: cluster.plugin('one').service.inspectAll() },
   });
-  return Array.from(volumeFindings(documents), ({ level, what }) => `${level}: ${what}`);
+  const found = [...volumeFindings(documents), ...snapshotFindings(documents.volumes.volumes)];
+  return found.map(({ level, what }) => `${level}: ${what}`);
 }
 
 it('takes one snapshot an hour, and deletes only the scheduled ones beyond their number', async () => {

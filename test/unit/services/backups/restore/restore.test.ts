@@ -12,7 +12,6 @@ import {
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
 import { backupFindings } from '../../../../../src/services/backups/cli/status.js';
-import type { Documents } from '../../../../../src/cli/status/finding.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';
@@ -24,7 +23,6 @@ import { fakeRepositories, recordRepository } from '../../../../fakes/restic.js'
 import { LINEAGE, RestoreCluster } from '../../../../fakes/restore-cluster.js';
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
-import { stub } from '../../../../support/stub.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -94,12 +92,8 @@ describe('a volume that is missing', () => {
     const notifications = new Notifications(cluster.memory);
     const findings = async () => {
       const volumes = [await cluster.on('one', ({ service }) => service.get(ctx, 'db'))];
-      const documents = {
-        volumes: { volumes },
-        notifications: { notifications: await notifications.list(ctx) },
-      };
       return Array.from(
-        backupFindings(stub<Documents>(documents)),
+        backupFindings(volumes, await notifications.list(ctx)),
         ({ object, what }) => `${object}: ${what}`,
       );
     };

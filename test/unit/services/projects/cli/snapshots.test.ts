@@ -50,7 +50,6 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
     '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
     '/v1/operations': { operations: [operation] },
-    '/v1/failovers': { host: 'a', failovers: [] },
   };
   const admin = adminClientOf(({ path }) => {
     if (path === '/v1/projects/restored-files') operation.state = 'succeeded';

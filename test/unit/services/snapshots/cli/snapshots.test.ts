@@ -8,6 +8,7 @@ import {
   removeSnapshots,
 } from '../../../../../src/services/snapshots/cli/snapshots.js';
 import type { SnapshotCost } from '../../../../../src/dataplane/pools/snapshots.js';
+import { runAsUser } from '../../../../support/run-as-user.js';
 import { stub } from '../../../../support/stub.js';
 
 const GIB = 2 ** 30;
@@ -82,4 +83,10 @@ it('removes nothing if one argument is wrong', () => {
     'use VOLUME@NAME',
   );
   expect(posted).toEqual([]);
+});
+
+it('a rollback needs root', async () => {
+  expect(await runAsUser('snapshot rollback db@noon --restart'.split(' '))).toBe(
+    'this command needs root. Run:\n  sudo docker openebs snapshot rollback db@noon --restart\n',
+  );
 });

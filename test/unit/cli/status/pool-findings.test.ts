@@ -1,10 +1,8 @@
-/** What `status` says about projects, and about pools that are not mounted. */
+/** What `status` says about pools and their trash. */
 import { expect, it } from 'vitest';
-import type { OperationMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
 import { aliveNode } from '../../../support/messages.js';
-import { stub } from '../../../support/stub.js';
 
 function findings(more: Partial<Documents>): string[] {
   const etcd = { own: true, endpoints: [], usable: true, problem: null, answerMs: 3 };
@@ -16,43 +14,6 @@ function findings(more: Partial<Documents>): string[] {
     ...more,
   }).map(({ level, object, what }) => `${level} ${object}: ${what}`);
 }
-
-const rollback = (subject: string, state: OperationMessage['state'], error = '') =>
-  stub<OperationMessage>({
-    kind: 'project rollback',
-    node: 'a',
-    host: 'web1',
-    remark: '',
-    endedAt: 'noon',
-    subject,
-    state,
-    error,
-  });
-
-it('names projects whose last operation runs or has failed', () => {
-  const operations = [
-    rollback('wiki', 'failed', 'the port is taken'),
-    rollback('wiki', 'succeeded'),
-    rollback('shop', 'failed', 'the pool is full'),
-    rollback('blog', 'running'),
-  ];
-  expect(findings({ operations: { operations } })).toEqual([
-    'note project shop: a project rollback on host web1 failed at noon: the pool is full',
-    'note project blog: a project rollback on host web1 is in progress',
-  ]);
-});
-
-it('reports an interrupted rollback once, as a problem, and an unusable snapshot as a note', () => {
-  const problems = [
-    { project: 'shop', kind: 'rollback', what: 'its rollback was interrupted', todo: '' },
-    { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
-  ] as const;
-  const operations = [rollback('shop', 'failed', 'the files are not restored')];
-  expect(findings({ projects: { problems: [...problems] }, operations: { operations } })).toEqual([
-    'wrong project shop: its rollback was interrupted',
-    'note project wiki: its snapshot cannot be used',
-  ]);
-});
 
 it('names the pool of another host that is not mounted', () => {
   const nodes = [

@@ -1,0 +1,16 @@
+/** Declares the command that shows standbys. */
+import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
+import { ABOUT_SNAPSHOT_LIST, projectName } from '../../projects/cli/commands.js';
+
+/** Adds the hosts and the standbys to the command of the service projects. */
+export const projectList: Command = withOptions({
+  name: 'project ls',
+  summary: 'List Compose projects with their standbys, or the snapshots of one',
+  details:
+    'Lists the projects of this host, and all projects and containers of the cluster with the label openebs.failover=true.\n' +
+    ABOUT_SNAPSHOT_LIST,
+  arguments: [{ type: projectName, isOptional: true }],
+  options: { quiet: flag('Only display names', 'q') },
+  isReadOnly: true,
+  load: async () => (await import('./list.js')).listProjectsWithStandbys,
+});

@@ -1,0 +1,11 @@
+import type { CliExtension } from '../../../cli/extension.js';
+import { projectList } from './commands.js';
+import { dashboard } from './dashboard.js';
+import { readStatus } from './status.js';
+
+export const cli: CliExtension = {
+  replacements: [projectList],
+  readStatus,
+  taskNames: { failover: 'projects that wait since the start of Docker' },
+  dashboard,
+};

@@ -1,0 +1,50 @@
+/** The command `node drain`, which can also move the volumes of the host away. */
+import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
+import {
+  changeSettings,
+  drainNode,
+  type DrainOptions,
+  type FoundNode,
+  resolveNode,
+  warnOfFewerVoters,
+} from '../../../cli/node-settings.js';
+import { followMove } from '../../../cli/operations.js';
+
+interface MovingDrainOptions extends DrainOptions {
+  readonly move: boolean;
+  readonly restart: boolean;
+}
+
+export const drainWithMoves: Run<MovingDrainOptions> = async (call, context) => {
+  const { move, restart, undo } = call.options;
+  if (undo && move) throw new Failure(exitCodes.usage, '--undo moves no volumes: leave out --move');
+  if (restart && !move) throw new Failure(exitCodes.usage, '--restart needs --move');
+  if (!move) return drainNode(call, context);
+  return drainAndMove(context, await resolveNode(context, call.names[0] ?? ''), restart);
+};
+
+/** The plugin moves the volumes, so they do not need this command to go on. */
+async function drainAndMove(context: CommandContext, found: FoundNode, restart: boolean): Promise<Output> {
+  const { node, nodes, shown } = found;
+  if (node.state === 'unavailable' || node.isStopped === true)
+    throw new Failure(
+      exitCodes.failed,
+      `the volumes of host ${shown} cannot be moved, because its plugin does not run: bring it back, or restore them from backups`,
+    );
+  if (nodes.every((other) => other === node || other.drained))
+    throw new Failure(
+      exitCodes.failed,
+      `the volumes of host ${shown} cannot be moved, because the cluster has no other host that is not drained: let one join`,
+    );
+  if (!node.drained) {
+    for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
+    await changeSettings(context, found, { drained: true });
+  }
+  const { id } = await context.admin.post('/v1/drains', { node: node.id, restart });
+  const drain = await followMove(context, id);
+  return {
+    document: drain,
+    text: `host ${shown} is drained, and stores no volumes\n`,
+    notes: drain.remark === '' ? [] : drain.remark.split('\n'),
+  };
+}

@@ -1,0 +1,13 @@
+import type { CliExtension } from '../../../cli/extension.js';
+import { snapshotCommands } from './commands.js';
+import { dashboard } from './dashboard.js';
+import { readStatus } from './status.js';
+import { volumeFacts } from './volumes.js';
+
+export const cli: CliExtension = {
+  commands: [{ section: 'Undo', commands: snapshotCommands }],
+  eventTypes: ['snapshot'],
+  readStatus,
+  volumeFacts,
+  dashboard,
+};
