@@ -27,7 +27,7 @@ export interface HostPaths {
   readonly poolClaims: string;
   /** Has the image of each pool that is one, or a symbolic link to it. */
   readonly poolImages: string;
-  /** Has a file for each pool image, which identifies the file that was mounted last (pools/image-identity.ts). */
+  /** Has a file for each pool image, which identifies the file that was mounted last (disks/image-identity.ts). */
   readonly poolImageIds: string;
   /** Has a file for each pool whose device the plugin mounts, with the UUID of its file system. */
   readonly poolDevices: string;
@@ -72,7 +72,7 @@ export interface HostPaths {
 
 /**
  * Resolves when the plugin sees the same disks as the host, at and below this directory of the host (mounts/host-view.ts).
- * If the directory is in a pool that the plugin has created, that pool is mounted then (pools/pool-mounts.ts).
+ * If the directory is in a pool that the plugin has created, that pool is mounted then (disks/pool-mounts.ts).
  * @throws `unavailable` if it cannot
  */
 export type AwaitMounts = (directory: string) => Promise<void>;

@@ -47,7 +47,7 @@ export function affectedBy(event: DockerEvent): Affected[] {
 
 /**
  * A removed local volume can have hidden one of the plugin, as in an import. After an inspection, the engine would never take the
- * labels of that one (docker/docker-volumes.ts).
+ * labels of that one.
  */
 function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
   return type === 'volume' && action === 'destroy' ? { isGone: true } : {};

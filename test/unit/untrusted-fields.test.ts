@@ -82,11 +82,11 @@ const codecs = {
 
 /** The kinds that any host may ask for, by their file. */
 const kinds: Readonly<Record<string, readonly OperationKind[]>> = {
+  'src/operations/resize.ts': [resizeKind(stub({}))],
   'src/services/backups/making/kinds.ts': [manualBackupKind(stub({})), scheduledBackupKind(stub({}))],
   'src/services/backups/watch/verification.ts': [new Verifications(stub({})).kind],
   'src/services/moves/drain.ts': [createDrains(stub({})).kind],
   'src/services/moves/move.ts': [moveKind(stub({}))],
-  'src/operations/resize.ts': [resizeKind(stub({}))],
   'src/services/snapshots/clone.ts': [cloneKind(stub({}))],
   'src/operations/populating/populating-kind.ts': [restoreKind(stub({}))],
   'src/services/snapshots/rollback.ts': [rollbackKind(stub({}))],

@@ -41,10 +41,10 @@ import {
   writeSpec,
 } from './role-directory.js';
 
-/** The name of the one container that waits for the disks of this host (targets/keeper.ts). */
+/** The name of the one container that waits for the disks of this host (vsm/keeper.ts). */
 export const KEEPER_NAME = 'openebs-keeper';
 
-/** The name of the one container that runs Ceph's programs for this host (ceph/client-container.ts). */
+/** The name of the one container that runs Ceph's programs for this host (client/client-container.ts). */
 export const CEPH_CLIENT_NAME = 'openebs-ceph';
 
 /** The start of the names of the containers that grow a file system (file-systems/grower.ts). */

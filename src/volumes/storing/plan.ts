@@ -4,7 +4,7 @@
  *
  * INVARIANTS
  * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
- *   would hide that. A clone never gets blank data: an operation copies it (service/cloning.ts).
+ *   would hide that. A clone never gets blank data: an operation copies it (requests/cloning.ts).
  * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody has restored older records.
  * - The plan changes only the active replica. Any other one belongs to an operation, so its host only removes its target.
  * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is

@@ -1,6 +1,6 @@
 /**
  * Finds backing files that a mount hides while containers use them. A device or a target keeps the file that it has opened. All files
- * of a pool count as hidden while it is mounted from a file that is no longer its image (pools/image-identity.ts).
+ * of a pool count as hidden while it is mounted from a file that is no longer its image (disks/image-identity.ts).
  *
  * INVARIANTS
  * - A file counts as hidden only on proof: its path leads elsewhere, and below a mount the same path leads to this very file. A false

@@ -2,7 +2,7 @@
  * Lets the keeper write to a pool before the plugin does.
  *
  * While a disk does not answer or its file system is frozen, the kernel blocks each process that writes to it. Not even SIGKILL ends
- * such a process, and the plugin could neither stop nor start again. So the keeper writes first (targets/keeper.ts).
+ * such a process, and the plugin could neither stop nor start again. So the keeper writes first (vsm/keeper.ts).
  */
 import { AppError } from '../../../errors.js';
 import { onDisk } from '../../../lib/on-disk.js';
