@@ -11,7 +11,7 @@ import type { EngineClient } from './engine-client.js';
 const MAX_LINE_CHARS = 2 ** 20;
 
 /** An image to copy from one host to another. */
-export interface ImageCopy {
+export interface ImageTransfer {
   /** A name with a tag, or an ID. */
   readonly image: string;
   readonly from: EngineHost;
@@ -25,7 +25,7 @@ export interface ImageCopy {
 export async function copyImage(
   ctx: Ctx,
   client: EngineClient,
-  { image, from, to }: ImageCopy,
+  { image, from, to }: ImageTransfer,
   onBytes: (bytes: number) => void,
 ): Promise<string> {
   const what = `cannot copy image ${image} from host ${from.name} to host ${to.name}`;

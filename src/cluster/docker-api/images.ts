@@ -13,7 +13,7 @@ import { RecentMap } from '../../lib/recent-map.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
 import { withFilters } from './filters.js';
-import { architectureOf, type ImageCopy, copyImage } from './image-copy.js';
+import { architectureOf, type ImageTransfer, copyImage } from './image-copy.js';
 import { listedIn } from './listed.js';
 import type { ApiRequest } from './request.js';
 
@@ -27,7 +27,7 @@ const OFFERED_MS = 5000;
 /** The events with which a host gets an image. */
 const ADDING_ACTIONS = ['load', 'pull', 'tag'];
 
-interface Offer extends ImageCopy {
+interface Offer extends ImageTransfer {
   /** By the monotonic clock. */
   readonly until: number;
 }
@@ -218,7 +218,7 @@ export class Images {
     response.end();
   }
 
-  async #copyWithProgress(copy: ImageCopy, write: (line: object) => void): Promise<void> {
+  async #copyWithProgress(copy: ImageTransfer, write: (line: object) => void): Promise<void> {
     const { image: id, from, to } = copy;
     const { text } = await this.#client.ask(this.#ctx, from, inspectionOf(id));
     const total = Number(asObject(parseJson(text))['Size'] ?? 0);
@@ -235,7 +235,7 @@ export class Images {
   }
 
   /** Several callers share one copy. */
-  copy(copy: ImageCopy, onBytes: (bytes: number) => void = () => undefined): Promise<void> {
+  copy(copy: ImageTransfer, onBytes: (bytes: number) => void = () => undefined): Promise<void> {
     const key = keyOf(copy);
     const copying =
       this.#copying.get(key) ?? this.#copy(copy, onBytes).finally(() => this.#copying.delete(key));
@@ -243,7 +243,7 @@ export class Images {
     return copying;
   }
 
-  async #copy(copy: ImageCopy, onBytes: (bytes: number) => void): Promise<void> {
+  async #copy(copy: ImageTransfer, onBytes: (bytes: number) => void): Promise<void> {
     const { image, from, to } = copy;
     this.#ctx.log.info(
       { image, from: from.name, to: to.name },
@@ -286,7 +286,7 @@ function otherArchitecture(name: string, { source, to }: Way, architecture: stri
 
 const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });
 
-const keyOf = ({ image, to }: ImageCopy) => `${image} ${to.node}`;
+const keyOf = ({ image, to }: ImageTransfer) => `${image} ${to.node}`;
 
 const createdAt = ({ image }: Source) => builtAt(image);
 
