@@ -237,6 +237,6 @@ describe('a volume that the engine knows without labels', () => {
       Promise.resolve(which === 'all' ? ['stopped'] : []),
     );
     await failOver(bundle);
-    expect(engine.volumes.get('data')).toEqual({ Name: 'data' });
+    expect(engine.volumes.get('data')).toEqual({ Name: 'data', Driver: 'local' });
   });
 });
