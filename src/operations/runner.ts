@@ -14,7 +14,7 @@
 import type { Ctx } from '../context.js';
 import { hasCode, AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
-import { createBackoff } from '../lib/retry.js';
+import { backoffMs, createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
@@ -253,7 +253,7 @@ class Run {
   async #reserveWhenFree(ctx: Ctx, { queuesWhenBusy }: OperationKind): Promise<void> {
     let recorded = '';
     const order = this.#sortedVolumes();
-    for (let pauseMs = QUEUE_POLL.minMs; ; pauseMs = Math.min(2 * pauseMs, QUEUE_POLL.maxMs)) {
+    for (let polls = 1; ; polls += 1) {
       let reserved = 0;
       try {
         for (const volume of order) {
@@ -271,7 +271,7 @@ class Run {
         if (error !== recorded) await this.#change(ctx, (now) => ({ ...now, error }));
         recorded = error;
       }
-      await sleep(pauseMs, ctx.signal);
+      await sleep(backoffMs(QUEUE_POLL, polls), ctx.signal);
       ctx.signal.throwIfAborted();
     }
   }
