@@ -153,6 +153,7 @@ export const parts: readonly Part[] = [
   { name: 'monitoring', steps: [folder('monitoring')] },
   { name: 'moves', steps: [folder('moves')] },
   { name: 'release', isLight: true, steps: [folder('release')] },
+  { name: 'services', steps: [folder('services')] },
   { name: 'sleep', steps: [folder('sleep')] },
   { name: 'undo', steps: [folder('undo'), shortBench('postgres')] },
   // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
