@@ -4,10 +4,10 @@ import path from 'node:path';
 
 /** The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own line. */
 const layers = [
-  ['main', 'app'],
+  ['main', 'cli-main', 'app'],
+  ['services'],
   ['cli'],
   ['admin'],
-  ['services'],
   ['registrator'],
   ['operations'],
   ['volumes'],
@@ -17,11 +17,8 @@ const layers = [
   ['config', 'context', 'errors', 'log', 'lib'],
 ];
 
-/**
- * Folders from which cli/ may import. Its only package is commander, because the command is bundled into one file and must
- * start within 0.1 s.
- */
-const ofCommand = ['cli', 'lib', 'admin'];
+/** No service builds on these, so each can be left out (without-service.sh). */
+const optionalServices = ['imports', 'backups', 'failover'];
 
 /** Packages that only the listed folders may import. */
 const owners = {
@@ -37,11 +34,12 @@ const owners = {
 };
 
 const source = path.join(import.meta.dirname, '../../src');
-const roomOf = (file) =>
-  path
-    .relative(source, file)
-    .split(path.sep)[0]
-    .replace(/\.[jt]s$/, '');
+const nameOf = (file) => path.relative(source, file).replace(/\.[jt]sx?$/, '');
+const roomOf = (file) => nameOf(file).split(path.sep)[0];
+const serviceOf = (file) => /^services\/([^/]+)\//.exec(nameOf(file))?.[1];
+const serviceList = path.join(source, 'services/list.ts');
+/** The command is bundled into one file, and must start within 0.1 s. So it loads none of the plugin's code. */
+const isOfCommand = (file) => /^(cli-main$|cli\/|services\/[^/]+\/cli\/)/.test(nameOf(file));
 const layerOf = (room) => layers.findIndex((names) => names.includes(room));
 
 /** The page of the dashboard runs in a browser, and is bundled separately. */
@@ -51,20 +49,47 @@ const ofPage = ['preact', 'preact/hooks', 'uplot'];
 function problemOfPackage(file, name) {
   if (file.startsWith(page))
     return ofPage.includes(name) ? null : `the page imports only ${ofPage.join(', ')}`;
-  const from = roomOf(file);
+  const from = isOfCommand(file) ? 'cli' : roomOf(file);
   if (from === 'cli' && !name.startsWith('node:') && name !== 'commander')
-    return 'cli imports no package but commander';
+    return 'the command imports no package but commander';
   const rooms = owners[name];
   return rooms && !rooms.includes(from) ? `only ${rooms.join(', ')} may import ${name}` : null;
 }
 
-function problemOfRoom(from, to, isType) {
-  if (from === to) return null;
-  if (from === 'cli')
-    return ofCommand.includes(to) && (to !== 'admin' || isType)
-      ? null
-      : 'cli imports lib/, and types of admin/';
+function problemOfLayer(file, target) {
+  const [from, to] = [roomOf(file), roomOf(target)];
   return layerOf(to) < layerOf(from) ? `${from} may not import ${to}: see the layers in src/README.md` : null;
+}
+
+function problemOfService(file, target) {
+  const [from, to] = [serviceOf(file), serviceOf(target)];
+  if (to === undefined || to === from || file === serviceList) return null;
+  if (from === undefined) return 'only services/list.ts may name a service';
+  if (optionalServices.includes(to)) return `no service may import ${to}`;
+  const order = importsOf(serviceList).map(serviceOf);
+  return order.indexOf(to) < order.indexOf(from)
+    ? null
+    : `${from} may import only the services before it in services/list.ts`;
+}
+
+/** Only for imports of code: types do not get into a program. */
+function problemOfProgram(file, target) {
+  if (!isOfCommand(file)) {
+    const isIndex = /^services\/[^/]+\/index$/.test(nameOf(file));
+    return isOfCommand(target) && !isIndex ? 'the plugin imports only types of the command' : null;
+  }
+  const isShared = roomOf(target) === 'lib' || nameOf(target) === nameOf(serviceList);
+  return isShared || isOfCommand(target) ? null : 'the command imports lib/, and only types of the plugin';
+}
+
+function problemOfImport(file, name, isType) {
+  if (!name.startsWith('.')) return problemOfPackage(file, name);
+  const target = path.resolve(path.dirname(file), name);
+  return (
+    problemOfLayer(file, target) ??
+    problemOfService(file, target) ??
+    (isType ? null : problemOfProgram(file, target))
+  );
 }
 
 /** Returns the listeners that call `check` with each import or re-export of a file, and with the name of its module. */
@@ -86,9 +111,7 @@ const imports = {
     const from = roomOf(context.filename);
     const check = (node, name) => {
       const isType = (node.importKind ?? node.exportKind) === 'type';
-      const message = name.startsWith('.')
-        ? problemOfRoom(from, roomOf(path.resolve(path.dirname(context.filename), name)), isType)
-        : problemOfPackage(context.filename, name);
+      const message = problemOfImport(context.filename, name, isType);
       if (message) context.report({ node, message });
     };
     return {
