@@ -1,5 +1,5 @@
 /** The project's own lint rules. .oxlintrc.json says where each applies. */
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 /** The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own line. */
@@ -38,7 +38,7 @@ const nameOf = (file) => path.relative(source, file).replace(/\.[jt]sx?$/, '');
 const roomOf = (file) => nameOf(file).split(path.sep)[0];
 const serviceOf = (file) => /^services\/([^/]+)\//.exec(nameOf(file))?.[1];
 const serviceList = path.join(source, 'services/list.ts');
-/** The command is bundled into one file, and must start within 0.1 s. So it loads none of the plugin's code. */
+/** The command is bundled into one file, and must start within 0.1 s. So it loads no package but commander. */
 const isOfCommand = (file) => /^(cli-main$|cli\/|services\/[^/]+\/cli\/)/.test(nameOf(file));
 const layerOf = (room) => layers.findIndex((names) => names.includes(room));
 
@@ -50,7 +50,7 @@ function problemOfPackage(file, name) {
   if (file.startsWith(page))
     return ofPage.includes(name) ? null : `the page imports only ${ofPage.join(', ')}`;
   const from = isOfCommand(file) ? 'cli' : roomOf(file);
-  if (from === 'cli' && !name.startsWith('node:') && name !== 'commander')
+  if (from === 'cli' && !isPackageOfCommand(name))
     return 'the command imports no package but commander';
   const rooms = owners[name];
   return rooms && !rooms.includes(from) ? `only ${rooms.join(', ')} may import ${name}` : null;
@@ -72,14 +72,34 @@ function problemOfService(file, target) {
     : `${from} may import only the services before it in services/list.ts`;
 }
 
-/** Only for imports of code: types do not get into a program. */
-function problemOfProgram(file, target) {
-  if (!isOfCommand(file)) {
-    const isIndex = /^services\/[^/]+\/index$/.test(nameOf(file));
-    return isOfCommand(target) && !isIndex ? 'the plugin imports only types of the command' : null;
+/** Finds the imports that remain after compiling. `import { type X }` does, but `import type` does not. */
+const LOADED_IMPORT = /(?:^(?:import|export) (?!type )[^;'=]*from |^import |\bimport\()'([^']*)'/gm;
+/** Its parts are loaded one by one, each by the program to which it belongs. */
+const isServiceIndex = (file) => /^services\/[^/]+\/index$/.test(nameOf(file));
+const isPackageOfCommand = (name) => name.startsWith('node:') || name === 'commander';
+
+/** The files through which this import loads a package that the command must not load, and that package; or null. */
+function findLoadedPackage(file, name, visited = new Set()) {
+  if (!name.startsWith('.')) return isPackageOfCommand(name) ? null : [name];
+  const loaded = resolveImport(file, name);
+  // The rule checks each file of the command by itself.
+  if (isOfCommand(loaded) || isServiceIndex(loaded) || visited.has(loaded) || !existsSync(loaded)) return null;
+  visited.add(loaded);
+  for (const [, next] of readFileSync(loaded, 'utf8').matchAll(LOADED_IMPORT)) {
+    const rest = findLoadedPackage(loaded, next, visited);
+    if (rest) return [nameOf(loaded), ...rest];
   }
-  const isShared = roomOf(target) === 'lib' || nameOf(target) === nameOf(serviceList);
-  return isShared || isOfCommand(target) ? null : 'the command imports lib/, and only types of the plugin';
+  return null;
+}
+
+/** Only for imports of code: types do not get into a program. */
+function problemOfProgram(file, name) {
+  if (!isOfCommand(file)) {
+    const isForbidden = isOfCommand(resolveImport(file, name)) && !isServiceIndex(file);
+    return isForbidden ? 'the plugin imports only types of the command' : null;
+  }
+  const chain = findLoadedPackage(file, name);
+  return chain && `the command loads no package but commander: ${chain.join(' → ')}`;
 }
 
 function problemOfImport(file, name, isType) {
@@ -88,7 +108,7 @@ function problemOfImport(file, name, isType) {
   return (
     problemOfLayer(file, target) ??
     problemOfService(file, target) ??
-    (isType ? null : problemOfProgram(file, target))
+    (isType ? null : problemOfProgram(file, name))
   );
 }
 

@@ -29,7 +29,8 @@ interface Declaration<Shape extends z.ZodType, Output> {
 interface GetDeclaration<Shape extends z.ZodType, Output> extends Declaration<Shape, Output> {
   /**
    * The read-only socket serves the route too, to the users of Docker's socket. It must change nothing, and
-   * must not answer with a secret or with the content of a file. All other routes need root.
+   * must not answer with a secret or with the content of a file. Its path must have no part such as `:name`.
+   * All other routes need root.
    */
   readonly isReadOnly?: true;
 }

@@ -1,4 +1,4 @@
-/** Collects the commands. To add a group, declare it in a file of this folder and name it in a section. */
+/** Collects the commands. A group of the core is declared in a file of this folder, and named in a section. */
 import { CommandTable } from '../command-line/command-table.js';
 import type { Command } from '../command-line/declaration.js';
 import type { CliExtension, CommandGroup } from '../extension.js';
