@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
 import { AppError } from './errors.js';
 import { armFailPoints } from './lib/fail-points.js';
-import { noteRejectedSettings } from './lib/rejected-settings.js';
+import { noteRejectedSettings } from './config/rejected-settings.js';
 import { sleep } from './lib/sleep.js';
 import { registerCommand, unregisterCommand } from './app/startup/command.js';
 import { mountDataDirectory } from './app/startup/data-directory.js';

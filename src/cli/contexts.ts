@@ -7,7 +7,7 @@ import {
   type DockerContext,
   FOLLOWED_FOLDERS,
   planContexts,
-} from '../lib/docker-contexts.js';
+} from '../cluster/docker-api/docker-contexts.js';
 import { exists, writeFileAtomic } from '../lib/files.js';
 import { socketFolder } from './cluster-engine.js';
 import { exitCodes, Failure, type Run } from './command.js';

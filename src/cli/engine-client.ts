@@ -1,5 +1,5 @@
 /** Client of the Docker engine's API, used for example to find out whether the plugin is enabled. */
-import { type ApiVersions, apiPrefix } from '../lib/engine-api.js';
+import { type ApiVersions, apiPrefix } from '../docker/engine-api.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { exitCodes, Failure } from './command.js';
 import type { Engine } from './clients.js';

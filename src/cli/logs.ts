@@ -1,9 +1,9 @@
 /** `logs` shows what the containers of all hosts say. It uses the Docker API of the cluster, like `docker --context openebs`. */
 import { text } from 'node:stream/consumers';
-import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
-import { type LogLine, type LogQuery, readJson, readLogs } from '../lib/container-logs.js';
+import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../docker/container-labels.js';
+import { type LogLine, type LogQuery, readJson, readLogs } from '../docker/container-logs.js';
 import { parseDuration } from '../lib/duration.js';
-import { MISSING_HOSTS } from '../lib/engine-api.js';
+import { MISSING_HOSTS } from '../docker/engine-api.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { plain, quote, splitPair } from '../lib/text.js';
 import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';

@@ -5,7 +5,7 @@
 import { realpath } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import path from 'node:path';
-import { CLUSTER_SOCKET } from '../lib/docker-contexts.js';
+import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { asObject, asText } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
 import type { Engine } from './clients.js';

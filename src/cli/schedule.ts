@@ -1,6 +1,6 @@
 /** `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the default placement. */
 import { json } from 'node:stream/consumers';
-import { PROJECT_LABEL } from '../lib/container-labels.js';
+import { PROJECT_LABEL } from '../docker/container-labels.js';
 import { splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';

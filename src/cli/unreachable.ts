@@ -4,7 +4,7 @@
 import { UNINSTALL_SCRIPT } from '../lib/command-files.js';
 import { exists } from '../lib/files.js';
 import { asList, asObject, asText } from '../lib/json.js';
-import { readRejectedSettings } from '../lib/rejected-settings.js';
+import { readRejectedSettings } from '../config/rejected-settings.js';
 import { explainEngine } from './doctor/engine.js';
 import type { Engine } from './clients.js';
 import { findPlugin } from './engine-client.js';

@@ -2,7 +2,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { splitPair } from '../lib/text.js';
-import { type Owner, remappedRootOf } from '../lib/user-remap.js';
+import { type Owner, remappedRootOf } from './user-remap.js';
 import { call, request } from './engine-call.js';
 import { infoShape, versionShape } from './shapes.js';
 

@@ -1,13 +1,13 @@
 /**
  * The optional image with Ceph's client. The plugin contains only its name. `install.sh` leaves its archive on the host
- * (lib/ceph-client.ts). A plugin from a registry also knows its checksum, and pulls it from the same registry.
+ * (docker/ceph-client-files.ts). A plugin from a registry also knows its checksum, and pulls it from the same registry.
  */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import { cephClientDirectory, INSTALL_CEPH_CLIENT } from '../lib/ceph-client.js';
+import { cephClientDirectory, INSTALL_CEPH_CLIENT } from './ceph-client-files.js';
 import { exists, unlessMissing } from '../lib/files.js';
 import { call, request } from './engine-call.js';
 import { type ImageDescription, OwnImage, readDescription, readPackedImage } from './own-image.js';

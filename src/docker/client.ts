@@ -5,12 +5,7 @@
  * methods are queries that combine such requests, so they are the same for both.
  */
 import type { Ctx } from '../context.js';
-import {
-  composeProjectOf,
-  type InspectImage,
-  isOwnContainer,
-  PROJECT_LABEL,
-} from '../lib/container-labels.js';
+import { composeProjectOf, type InspectImage, isOwnContainer, PROJECT_LABEL } from './container-labels.js';
 import type { JsonObject } from '../lib/json.js';
 import type { EngineInfo } from './about-engine.js';
 import type { ShellCommand } from './container-commands.js';

@@ -1,6 +1,6 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
-import { PROJECT_LABEL } from '../lib/container-labels.js';
+import { PROJECT_LABEL } from './container-labels.js';
 import { asObject, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
 import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';

@@ -15,7 +15,7 @@ export interface ListedContainer {
   readonly project?: string | undefined;
 }
 
-export { PROJECT_LABEL } from '../lib/container-labels.js';
+export { PROJECT_LABEL } from './container-labels.js';
 
 /** True for the name of this plugin, with or without a tag. */
 export const isOwnDriver = (driver: string) => /^openebs(:|$)/.test(driver);

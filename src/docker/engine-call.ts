@@ -5,7 +5,7 @@ import { callbackify, inspect, promisify } from 'node:util';
 import Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
-import { apiPrefix } from '../lib/engine-api.js';
+import { apiPrefix } from './engine-api.js';
 import { asObject, parseJson } from '../lib/json.js';
 import { unlessAborted } from '../lib/sleep.js';
 

@@ -2,7 +2,7 @@
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import { isOwnContainer, NAME_LABEL } from '../lib/container-labels.js';
+import { isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { CephImage, type CephImageLocation } from './ceph-image.js';
 import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
 import { call, openEngine, request, statusOf } from './engine-call.js';

@@ -5,7 +5,7 @@
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
-import { hasOwnComposeLabels, type InspectImage, isComposeLabel, labelsOf } from '../lib/container-labels.js';
+import { hasOwnComposeLabels, type InspectImage, isComposeLabel, labelsOf } from './container-labels.js';
 import { asObject, asText } from '../lib/json.js';
 import { linesOf } from '../lib/lines.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
-import { ASLEEP, isOwnContainer, NAME_LABEL } from '../lib/container-labels.js';
+import { ASLEEP, isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { failPoint } from '../lib/fail-points.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';

@@ -1,7 +1,7 @@
 /** Finds out which objects a Docker event may have changed. */
 import { type DockerEvent, routineActions, actionName } from '../docker/docker-event.js';
 import { type ObjectKind, objectKinds } from '../docker/objects.js';
-import { roleInEvent } from '../lib/container-labels.js';
+import { roleInEvent } from '../docker/container-labels.js';
 
 /** An object to inspect, or all objects of a kind. */
 export interface Affected {

@@ -16,7 +16,7 @@ import {
   routineActions,
 } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
-import { roleInEvent } from '../lib/container-labels.js';
+import { roleInEvent } from '../docker/container-labels.js';
 import { isSecret } from '../lib/secrets.js';
 import { keys } from '../cluster/state/keys.js';
 import { type EventRecord, records } from '../cluster/state/records.js';

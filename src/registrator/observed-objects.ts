@@ -25,7 +25,7 @@ import {
   objectKinds,
 } from '../docker/objects.js';
 import { AppError } from '../errors.js';
-import { ASLEEP } from '../lib/container-labels.js';
+import { ASLEEP } from '../docker/container-labels.js';
 import { asText } from '../lib/json.js';
 import { backoffMs } from '../lib/retry.js';
 import type { Log } from '../log.js';

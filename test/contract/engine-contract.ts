@@ -4,7 +4,7 @@ import type { Ctx } from '../../src/context.js';
 import type { DockerClient, Filters } from '../../src/docker/client.js';
 import { runningContainerOf } from '../../src/docker/container-state.js';
 import { nameOf } from '../../src/docker/containers.js';
-import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
 import { saveContainer } from '../../src/services/projects/saved-container.js';
 

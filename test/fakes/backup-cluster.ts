@@ -10,8 +10,8 @@ import { Notifications } from '../../src/cluster/notifications/notifications.js'
 import { Reports } from '../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../src/context.js';
 import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
-import type { ComposeSource } from '../../src/lib/compose-source.js';
-import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import type { ComposeSource } from '../../src/docker/compose-source.js';
+import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import { VolumeUsers } from '../../src/operations/volume-users.js';

@@ -16,7 +16,7 @@ import {
   type Summary,
 } from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';
-import { labelsOf } from '../../src/lib/container-labels.js';
+import { labelsOf } from '../../src/docker/container-labels.js';
 import { asObject, asText, type JsonObject } from '../../src/lib/json.js';
 
 export interface FakeContainer {

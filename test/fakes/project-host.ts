@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { Snapshot } from '../../src/dataplane/pools/snapshots.js';
 import { AppError } from '../../src/errors.js';
-import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { Operations } from '../../src/operations/operations.js';
 import type { ProjectDeps } from '../../src/services/projects/deps.js';

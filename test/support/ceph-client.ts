@@ -10,7 +10,7 @@ import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { CEPH_CLIENT_NAME } from '../../src/dataplane/roles/role-container.js';
 import { createRoleObserver } from '../../src/dataplane/roles/role-directory.js';
 import { readPackedImage } from '../../src/docker/own-image.js';
-import { cephClientDirectory } from '../../src/lib/ceph-client.js';
+import { cephClientDirectory } from '../../src/docker/ceph-client-files.js';
 import { execOk } from './exec.js';
 import type { LabHost } from './lab.js';
 import { repository } from './lab-seed.js';

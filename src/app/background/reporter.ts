@@ -10,7 +10,7 @@ import type { OwnEvents } from '../../docker/own-events.js';
 import { InventoryReporter } from '../../cluster/inventory/reporter.js';
 import { attempt } from '../../lib/attempt.js';
 import { sleep } from '../../lib/sleep.js';
-import { roleInEvent } from '../../lib/container-labels.js';
+import { roleInEvent } from '../../docker/container-labels.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 import { Journal } from '../../registrator/journal.js';

@@ -11,7 +11,7 @@ import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Engine } from '../../docker/engine.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
-import { FOLLOWED_FOLDERS } from '../../lib/docker-contexts.js';
+import { FOLLOWED_FOLDERS } from '../../cluster/docker-api/docker-contexts.js';
 import { isEmptyOnHost } from '../../lib/host-root.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import type { NodeIdentity } from '../startup/node-identity.js';

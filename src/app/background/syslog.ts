@@ -16,7 +16,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
-import { labelsOf } from '../../lib/container-labels.js';
+import { labelsOf } from '../../docker/container-labels.js';
 import {
   type AskEngine,
   followLogs,
@@ -24,7 +24,7 @@ import {
   type LogQuery,
   readJson,
   sizeOf,
-} from '../../lib/container-logs.js';
+} from '../../docker/container-logs.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import { openHttp } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';

@@ -4,7 +4,7 @@ import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { RoleObservation } from '../../dataplane/roles/role-directory.js';
 import type { EngineObjects, Inspected } from '../../docker/objects.js';
 import { hostPort } from '../../lib/addresses.js';
-import { isOwnContainer, labelsOf, NAME_LABEL, ROLE_LABEL } from '../../lib/container-labels.js';
+import { isOwnContainer, labelsOf, NAME_LABEL, ROLE_LABEL } from '../../docker/container-labels.js';
 import { asText } from '../../lib/json.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { VSM, type VsmFacts } from '../../registrator/policies/built-in/vsm.js';

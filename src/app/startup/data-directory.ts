@@ -5,7 +5,7 @@
 import { chmod, chown, mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { mustRun } from '../../dataplane/command.js';
-import { DATA_NOTE, planDataMount, readNote } from '../../lib/data-directory.js';
+import { DATA_NOTE, planDataMount, readNote } from '../../config/data-directory.js';
 import { syncPath, writeFileAtomic } from '../../lib/files.js';
 import { findParentProcess } from '../../lib/host-root.js';
 

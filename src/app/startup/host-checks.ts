@@ -5,8 +5,13 @@
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import type { Check } from '../../lib/host-checks/check.js';
-import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from '../../lib/host-checks/kernel.js';
+import type { Check } from '../../dataplane/host-checks/check.js';
+import {
+  checkCgroups,
+  checkFuse,
+  checkKernel,
+  checkLoopDevices,
+} from '../../dataplane/host-checks/kernel.js';
 import { findHostRoot, findParentProcess } from '../../lib/host-root.js';
 
 /** Checks the host until it has passed once. */

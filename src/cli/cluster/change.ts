@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import type { ClusterMessage } from '../../admin/messages.js';
 import type { ClusterChange } from '../../cluster/requests/deps.js';
-import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
+import { CLUSTER_CHANGE_MS } from '../../cluster/requests/change-timeout.js';
 import type { Call, CommandContext, Output } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
 import { followContexts } from '../contexts.js';

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
-import { serveOnLoopback } from '../../lib/loopback-server.js';
+import { serveOnLoopback } from '../loopback-server.js';
 import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure } from '../command.js';
 import type { Api } from './part.js';

@@ -3,7 +3,7 @@ import { mkdtemp, open, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { exists } from '../../lib/files.js';
 import { size } from '../output/table.js';
-import { type Check, fail, ok, skip, warn } from '../../lib/host-checks/check.js';
+import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 
 const STATE = '/var/lib/openebs';
 /** etcd allocates log files of this size, and exits if there is no space for the next one. */

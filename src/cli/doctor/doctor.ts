@@ -1,13 +1,18 @@
 /** `docker openebs doctor`: checks this host even if the plugin does not work, to find the reason. */
-import { readRejectedSettings } from '../../lib/rejected-settings.js';
+import { readRejectedSettings } from '../../config/rejected-settings.js';
 import { type CommandContext, exitCodes, type Run } from '../command.js';
 import { findPlugin, listPlugins, settingsOf } from '../engine-client.js';
 import { count, facts } from '../output/table.js';
 import { needsGroup } from '../sudo.js';
-import type { Check } from '../../lib/host-checks/check.js';
+import type { Check } from '../../dataplane/host-checks/check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
 import { checkEngine } from './engine.js';
-import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from '../../lib/host-checks/kernel.js';
+import {
+  checkCgroups,
+  checkFuse,
+  checkKernel,
+  checkLoopDevices,
+} from '../../dataplane/host-checks/kernel.js';
 import {
   checkAdminSocket,
   checkMember,

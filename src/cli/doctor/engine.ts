@@ -1,9 +1,9 @@
 /** Checks the Docker engine. */
-import { isOlder } from '../../lib/engine-api.js';
-import type { RemapFacts } from '../../lib/user-remap.js';
+import { isOlder } from '../../docker/engine-api.js';
+import type { RemapFacts } from '../../docker/user-remap.js';
 import type { Engine } from '../clients.js';
 import { notListening } from '../socket-request.js';
-import { type Check, fail, ok, warn } from '../../lib/host-checks/check.js';
+import { type Check, fail, ok, warn } from '../../dataplane/host-checks/check.js';
 import { checkUserRemap } from './user-remap.js';
 
 /** The fields that the checks read from the answer to `/info`. */

@@ -11,7 +11,7 @@ import { nameOfTask } from '../status/finding.js';
 import { ownMemberFailure } from '../status/member-failure.js';
 import { pluginFindings } from '../status/plugin-findings.js';
 import { HOW_TO_INSTALL, LOG_COMMAND, STUCK_PLUGIN_HINT } from '../unreachable.js';
-import { type Check, fail, ok, skip, warn } from '../../lib/host-checks/check.js';
+import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 
 /**
  * Checks that the plugin is installed and enabled.

@@ -2,12 +2,12 @@
 import { readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { attempt } from '../../lib/attempt.js';
-import { isOwnContainer, ROLE_LABEL } from '../../lib/container-labels.js';
+import { isOwnContainer, ROLE_LABEL } from '../../docker/container-labels.js';
 import { few } from '../../lib/text.js';
 import type { Engine } from '../clients.js';
 import { count } from '../output/table.js';
-import { type Check, fail, ok, skip, warn } from '../../lib/host-checks/check.js';
-import { readDirectoryOrEmpty, readFileOrEmpty } from '../../lib/host-checks/system-files.js';
+import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
+import { readDirectoryOrEmpty, readFileOrEmpty } from '../../dataplane/host-checks/system-files.js';
 
 /** A TCP port on which a process listens. */
 export interface Listener {

@@ -7,7 +7,7 @@ import { readFile, stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createHash, randomBytes } from 'node:crypto';
 import path from 'node:path';
-import { serveOnLoopback } from '../../lib/loopback-server.js';
+import { serveOnLoopback } from '../loopback-server.js';
 import { exitCodes, Failure } from '../command.js';
 
 /** The plugin of a release. */

@@ -8,7 +8,7 @@ import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/p
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
-import { CEPH_CLIENTS, cephClientDirectory } from '../../lib/ceph-client.js';
+import { CEPH_CLIENTS, cephClientDirectory } from '../../docker/ceph-client-files.js';
 import { syncPath } from '../../lib/files.js';
 import { exitCodes, Failure } from '../command.js';
 

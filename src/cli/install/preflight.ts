@@ -1,6 +1,6 @@
 /** Checks the host before the installer changes anything. */
 import path from 'node:path';
-import { planDataMount } from '../../lib/data-directory.js';
+import { planDataMount } from '../../config/data-directory.js';
 import { splitPair } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure } from '../command.js';
 import { checkHost, describeProblems } from '../doctor/doctor.js';

@@ -1,5 +1,5 @@
 /** Replaces the installed plugin, and restores the previous one if the new one does not start. */
-import { readRejectedSettings } from '../../lib/rejected-settings.js';
+import { readRejectedSettings } from '../../config/rejected-settings.js';
 import { socketFolder } from '../cluster-engine.js';
 import { type Call, type CommandContext, exitCodes, Failure } from '../command.js';
 import { followContexts, writeContexts } from '../contexts.js';

@@ -3,7 +3,7 @@ import type { FormationMessage, NodeMessage } from '../../admin/messages.js';
 import type { MemberReport } from '../../cluster/members/formation-view.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
-import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
+import { adviseOnSilentHost } from '../../volumes/silent-hosts.js';
 import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';

@@ -1,6 +1,6 @@
 /** Finds the problems of the hosts of a cluster and of their pools. */
 import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
-import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
+import { adviseOnSilentHost } from '../../volumes/silent-hosts.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';

@@ -5,7 +5,7 @@
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import { composeSourceOf } from '../../lib/compose-source.js';
+import { composeSourceOf } from '../../docker/compose-source.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { splitPair } from '../../lib/text.js';
 import { pathsOf, projectOf } from '../../docker/container-spec.js';

@@ -1,7 +1,7 @@
 /** `docker ps` for all hosts. An engine only knows its own list, so this file evaluates all that compares containers with each other. */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
-import { isOwnContainer } from '../../lib/container-labels.js';
+import { isOwnContainer } from '../../docker/container-labels.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import { CONTEXTS, planContexts } from '../../lib/docker-contexts.js';
+import { CONTEXTS, planContexts } from './docker-contexts.js';
 import { unlessMissing } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { retryUntilDone } from '../../lib/retry.js';

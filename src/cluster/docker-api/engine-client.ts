@@ -7,7 +7,7 @@ import { EngineAgent, isConnectionReset, openEngine } from '../../docker/engine-
 import { HttpDockerClient } from '../../docker/http-client.js';
 import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
-import { type ApiVersions, closestVersion } from '../../lib/engine-api.js';
+import { type ApiVersions, closestVersion } from '../../docker/engine-api.js';
 import { callHttp, type HttpAnswer, openHttp } from '../../lib/http-call.js';
 import { parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { composeProjectOf, isOwnContainer } from '../../lib/container-labels.js';
+import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { keys } from '../state/keys.js';

@@ -1,6 +1,6 @@
 /** Lists of the objects of all hosts, in the form of one engine's answer. */
 import type { Ctx } from '../../context.js';
-import { MISSING_HOSTS } from '../../lib/engine-api.js';
+import { MISSING_HOSTS } from '../../docker/engine-api.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { type ContainerListDeps, listContainers } from './container-list.js';

@@ -1,7 +1,7 @@
 /** Finds the containers of a Compose project. The label alone does not tell: images that Compose builds have it too. */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
-import { composeProjectOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { composeProjectOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import {
   type HostAnswers,

@@ -2,7 +2,7 @@
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { isOlder } from '../../lib/engine-api.js';
+import { isOlder } from '../../docker/engine-api.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import type { EngineClient } from './engine-client.js';

@@ -5,7 +5,7 @@ import type { StreamItem } from '../../docker/docker-event.js';
 import type { EventStream } from '../../docker/event-stream.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
-import { roleInEvent } from '../../lib/container-labels.js';
+import { roleInEvent } from '../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { createBackoff } from '../../lib/retry.js';
 import { sleep } from '../../lib/sleep.js';

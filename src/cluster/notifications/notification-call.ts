@@ -6,7 +6,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { openHttp, readText } from '../../lib/http-call.js';
-import type { NotificationKind } from '../../lib/notification-kinds.js';
+import type { NotificationKind } from './notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {

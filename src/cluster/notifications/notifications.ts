@@ -1,7 +1,7 @@
 /** Keeps the URLs that the plugin calls to report to its users, and calls them. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { NotificationKind } from '../../lib/notification-kinds.js';
+import type { NotificationKind } from './notification-kinds.js';
 import { sleep } from '../../lib/sleep.js';
 import { keys } from '../state/keys.js';
 import { type NotificationRecord, records } from '../state/records.js';

@@ -1,7 +1,7 @@
 /** The requests that users can send to the cluster, one function for each. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
+import { CLUSTER_CHANGE_MS } from './change-timeout.js';
 import { keys } from '../state/keys.js';
 import type { VoterCount } from '../state/cluster-records.js';
 import { records } from '../state/records.js';

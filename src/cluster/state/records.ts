@@ -6,7 +6,7 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
-import { notificationKinds } from '../../lib/notification-kinds.js';
+import { notificationKinds } from '../notifications/notification-kinds.js';
 import { sectorSizes } from '../../config/volume-options/mkfs-options.js';
 import { directoryOptions, recordedOptions } from '../../config/volume-options/options.js';
 import { clusterRecords } from './cluster-records.js';

@@ -12,7 +12,7 @@ import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import { type Owner, REMAPPED_IDS } from '../../lib/user-remap.js';
+import { type Owner, REMAPPED_IDS } from '../../docker/user-remap.js';
 import type { DirectoryOption, VolumeSpec } from '../../config/volume-options/options.js';
 
 /** Owner and permissions of `data`. volumes/using/kept-owners.ts decides when they are set again. */

@@ -8,7 +8,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { Owner } from '../../lib/user-remap.js';
+import type { Owner } from '../../docker/user-remap.js';
 import { parseMountOptions } from '../../config/volume-options/mount-options.js';
 import type { VolumeSpec } from '../../config/volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';

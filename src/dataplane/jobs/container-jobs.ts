@@ -8,7 +8,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { JobContainerSpec } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
-import { ROLE_LABEL, SPEC_DIRECTORY } from '../../lib/container-labels.js';
+import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { exists, unlessMissing } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
-import { ASLEEP } from '../../lib/container-labels.js';
+import { ASLEEP } from '../../docker/container-labels.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';

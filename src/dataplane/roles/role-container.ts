@@ -17,7 +17,7 @@ import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { ContainerSpec, OnCreate } from '../../docker/own-containers.js';
 import { AppError, type ErrorCode } from '../../errors.js';
-import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
+import { SPEC_DIRECTORY } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import { backoffMs } from '../../lib/retry.js';

@@ -4,7 +4,7 @@ import { get, post, remove } from '../../admin/route.js';
 import { repositoryAccessShape } from './repositories/repository-record.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { notificationKinds } from '../../lib/notification-kinds.js';
+import { notificationKinds } from '../../cluster/notifications/notification-kinds.js';
 import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
 import { type Backup, backupShape } from './format.js';
 import type { BackupService } from './making/backup-service.js';

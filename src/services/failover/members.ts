@@ -1,7 +1,7 @@
 /** Finds the containers of a Compose project, or the single container, that the name of a record means. */
 import type { Ctx } from '../../context.js';
 import type { Container } from '../../docker/shapes.js';
-import { composeProjectOf } from '../../lib/container-labels.js';
+import { composeProjectOf } from '../../docker/container-labels.js';
 import type { ProjectDeps } from '../projects/deps.js';
 import { inspectMembers } from '../projects/observation.js';
 import { containerNameOf } from './records.js';

@@ -1,6 +1,6 @@
 /** Reads and writes the records of the projects that have asked for failover. */
 import type { Ctx } from '../../context.js';
-import { SINGLE_CONTAINER } from '../../lib/container-labels.js';
+import { SINGLE_CONTAINER } from '../../docker/container-labels.js';
 import { type FailoverRecord, failoverRecord } from './failover-record.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { State, Transaction } from '../../cluster/state/state.js';

@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import { isOwnDriver } from '../../docker/containers.js';
 import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
-import { PROJECT_LABEL } from '../../lib/container-labels.js';
+import { PROJECT_LABEL } from '../../docker/container-labels.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { parseProjectName } from '../projects/manifest.js';
 import { observeProject } from '../projects/observation.js';

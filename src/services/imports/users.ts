@@ -16,7 +16,7 @@ import { obstacleOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
-import { composeProjectOf, isOwnContainer } from '../../lib/container-labels.js';
+import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { readJsonFile, syncPath, writeFileAtomic } from '../../lib/files.js';
 import { few } from '../../lib/text.js';

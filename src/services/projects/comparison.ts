@@ -1,5 +1,5 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
-import { labelsOf } from '../../lib/container-labels.js';
+import { labelsOf } from '../../docker/container-labels.js';
 import type { Configuration, Deployment, SavedContainer, SavedFile, Service } from './manifest.js';
 import { HASH_LABEL } from './saved-container.js';
 

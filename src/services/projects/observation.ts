@@ -2,8 +2,13 @@
 import type { Ctx } from '../../context.js';
 import { isOneOff, networksOf } from '../../docker/container-spec.js';
 import type { Container, Image, Mount, TextMap } from '../../docker/shapes.js';
-import { type ComposeSource, composeSourceOf } from '../../lib/compose-source.js';
-import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { type ComposeSource, composeSourceOf } from '../../docker/compose-source.js';
+import {
+  composeProjectOf,
+  type InspectImage,
+  labelsOf,
+  PROJECT_LABEL,
+} from '../../docker/container-labels.js';
 import type { ProjectDeps } from './deps.js';
 import type {
   Configuration,

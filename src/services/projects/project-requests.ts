@@ -1,7 +1,7 @@
 /** The contract of project snapshots for commands. A project lives on one host, so each method is about this host only. */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
-import type { ComposeSource } from '../../lib/compose-source.js';
+import type { ComposeSource } from '../../docker/compose-source.js';
 import type { Configuration, Manifest, SavedFile } from './manifest.js';
 
 /**

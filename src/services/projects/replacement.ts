@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { containersOf, endpointsOf, networksOf } from '../../docker/container-spec.js';
 import { AppError, hasCode } from '../../errors.js';
-import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
 import { restoreReference, restoreReferences, type TaggingDeps } from './kept-images.js';

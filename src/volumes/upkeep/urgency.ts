@@ -1,6 +1,6 @@
 /** Finds the volumes that must not wait for the next regular check, because others wait for them. */
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
-import { roleInEvent } from '../../lib/container-labels.js';
+import { roleInEvent } from '../../docker/container-labels.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { hasOutdatedAddress } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';

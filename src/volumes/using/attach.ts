@@ -14,7 +14,7 @@ import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError, hasCode } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
-import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
+import { adviseOnSilentHost } from '../silent-hosts.js';
 import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { type WantedVolume, deviceSpec, targetSpec } from '../converge/wanted.js';

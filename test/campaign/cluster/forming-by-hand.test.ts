@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { openebs, tokenIn, withCli } from '../../support/cli.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
-import type { Check } from '../../../src/lib/host-checks/check.js';
+import type { Check } from '../../../src/dataplane/host-checks/check.js';
 import { closeAll, clusterOf, GRACE, waitForFormation, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import {

@@ -1,6 +1,6 @@
 /** Installs the plugin by its digest, as docs/verify.md says. */
 import { expect, onTestFinished, test } from 'vitest';
-import { isOlder } from '../../../src/lib/engine-api.js';
+import { isOlder } from '../../../src/docker/engine-api.js';
 import { registryName } from '../../support/lab-seed.js';
 import { startHostWithRegistry, typeOk } from '../../support/new-user.js';
 import { blockOf } from '../../support/pages.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { installCephClient, removeOtherCephClients } from '../../../src/cli/install/ceph-client.js';
-import { CEPH_CLIENTS } from '../../../src/lib/ceph-client.js';
+import { CEPH_CLIENTS } from '../../../src/docker/ceph-client-files.js';
 
 let top: string;
 let root: string;

@@ -3,11 +3,11 @@ import type { HealthMessage } from '../../../src/admin/messages.js';
 import { adminClientOf } from '../../../src/cli/clients.js';
 import { Failure } from '../../../src/cli/command.js';
 import type { NeighbourReport } from '../../../src/cluster/neighbours.js';
-import { type Check, skip } from '../../../src/lib/host-checks/check.js';
+import { type Check, skip } from '../../../src/dataplane/host-checks/check.js';
 import { judgeLatency, judgeSpace } from '../../../src/cli/doctor/disk.js';
 import { textOf } from '../../../src/cli/doctor/doctor.js';
 import { judgeEngine, checkEngine } from '../../../src/cli/doctor/engine.js';
-import { checkKernel, judgeDevice, judgeLoop } from '../../../src/lib/host-checks/kernel.js';
+import { checkKernel, judgeDevice, judgeLoop } from '../../../src/dataplane/host-checks/kernel.js';
 import {
   checkAdminSocket,
   checkMember,

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createEngine as createClient } from '../../../src/cli/engine-client.js';
 import { createEngine } from '../../../src/docker/engine.js';
-import { apiPrefix } from '../../../src/lib/engine-api.js';
+import { apiPrefix } from '../../../src/docker/engine-api.js';
 import { createLog } from '../../../src/log.js';
 import { type FakeEngine, packedImage, roleSpec, startFakeEngine } from '../../fakes/engine-server.js';
 

@@ -3,7 +3,7 @@
  * this policy merges those of all hosts into a file for Traefik: traefik/files.ts.
  */
 import { z } from 'zod';
-import { isOwnContainer } from '../../../lib/container-labels.js';
+import { isOwnContainer } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
 import { keys } from '../../../cluster/state/keys.js';

@@ -1,5 +1,5 @@
 /** The commands `backup notify ...`. */
-import type { NotificationKind } from '../../../lib/notification-kinds.js';
+import type { NotificationKind } from '../../../cluster/notifications/notification-kinds.js';
 import type { Run } from '../../../cli/command.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { table } from '../../../cli/output/table.js';

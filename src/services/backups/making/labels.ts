@@ -1,5 +1,5 @@
 /** Reads the labels of offen/docker-volume-backup, by which a container asks for a stop or a dump. */
-import { labelsOf } from '../../../lib/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import { asText, type JsonObject } from '../../../lib/json.js';
 
 /** When a command runs: before or after the snapshot. */

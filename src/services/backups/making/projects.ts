@@ -4,8 +4,8 @@ import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { boundPathsOf } from '../../../docker/container-spec.js';
-import type { ComposeSource } from '../../../lib/compose-source.js';
-import { PROJECT_LABEL } from '../../../lib/container-labels.js';
+import type { ComposeSource } from '../../../docker/compose-source.js';
+import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
 import { notesOnData } from '../../projects/draft.js';
 import {

@@ -10,7 +10,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { isProjectName } from '../../projects/manifest.js';

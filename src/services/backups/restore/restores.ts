@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { notificationKinds } from '../../../lib/notification-kinds.js';
+import { notificationKinds } from '../../../cluster/notifications/notification-kinds.js';
 import { formatSize, parseSize } from '../../../lib/size.js';
 import { few, quote } from '../../../lib/text.js';
 import type { OperationKind } from '../../../operations/operation.js';

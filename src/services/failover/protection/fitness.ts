@@ -5,7 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { runsOn } from '../../../docker/images.js';
 import type { Network } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
-import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { ambiguousNetworkText } from '../../projects/replacement.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';

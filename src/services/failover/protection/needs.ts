@@ -11,7 +11,7 @@ import { nameOf } from '../../../docker/containers.js';
 import type { NetworkSpec, VolumeSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import { labelsOf } from '../../../lib/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import type { Placement } from '../../../lib/placement.js';
 import {
   ownVolumeNames,

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { Container } from '../../../docker/shapes.js';
-import { labelsOf } from '../../../lib/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import { quote } from '../../../lib/text.js';
 import type { ProjectObjects } from '../../projects/manifest.js';
 import { PROJECT_MOVE } from '../../projects/move/plan.js';

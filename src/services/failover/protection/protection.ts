@@ -13,7 +13,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
+import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
 import { msToBeat } from '../../../lib/sleep.js';
 import { WorkQueue, type WorkQueueOptions } from '../../../lib/work-queue.js';

@@ -8,7 +8,7 @@
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { readJsonFile, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
-import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
 import { findHostRoot, locateOnHost } from '../../../lib/host-root.js';
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
-import type { ComposeSource } from '../../../lib/compose-source.js';
+import type { ComposeSource } from '../../../docker/compose-source.js';
 import { DEFAULT_FILES, OVERRIDE_FILES } from './configuration.js';
 
 /** A process of Compose. */

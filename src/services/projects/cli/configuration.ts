@@ -1,7 +1,7 @@
 /** Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute the hashes in its labels. */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
-import type { ComposeSource } from '../../../lib/compose-source.js';
+import type { ComposeSource } from '../../../docker/compose-source.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
 import type { Configuration, Service } from '../manifest.js';
 import { readFiles } from './project-files.js';

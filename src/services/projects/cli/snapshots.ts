@@ -1,7 +1,7 @@
 /** The commands that take, list, restore and remove the snapshots of Compose projects. */
 import { existsSync } from 'node:fs';
 import type { InputOf } from '../../../admin/contract.js';
-import { PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { asList, asObject, asText } from '../../../lib/json.js';
 import { adviseOnData } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';

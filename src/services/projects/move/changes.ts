@@ -1,6 +1,6 @@
 /** Finds out what users have done to a project while its move was interrupted. */
 import type { Ctx } from '../../../context.js';
-import { labelsOf } from '../../../lib/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import type { SavedContainer } from '../manifest.js';
 import { observeContainers } from '../observation.js';
 import { HASH_LABEL } from '../saved-container.js';

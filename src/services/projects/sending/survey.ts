@@ -4,7 +4,7 @@ import type { DockerClient } from '../../../docker/client.js';
 import { containersOf, portsOf } from '../../../docker/container-spec.js';
 import { isSameImage, runsOn } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import { labelsOf, PROJECT_LABEL } from '../../../lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { few } from '../../../lib/text.js';
 import type { SavedImage, SavedNetwork, SavedVolume } from '../manifest.js';
 import { observeContainers } from '../observation.js';

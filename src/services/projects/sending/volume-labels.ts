@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { labelsOf } from '../../../lib/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { SendingDeps } from './deps.js';

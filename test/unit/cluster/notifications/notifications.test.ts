@@ -3,7 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { redactText } from '../../../../src/admin/redact.js';
 import type { Notice } from '../../../../src/cluster/notifications/notification-call.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
-import type { NotificationKind } from '../../../../src/lib/notification-kinds.js';
+import type { NotificationKind } from '../../../../src/cluster/notifications/notification-kinds.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { startPingServer } from '../../../fakes/ping-server.js';

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { checkUserRemap } from '../../../../src/cli/doctor/user-remap.js';
 import { followUserRemap } from '../../../../src/dataplane/file-systems/data-directory.js';
 import type { EngineInfo } from '../../../../src/docker/about-engine.js';
-import { type RemapFacts, remappedRootOf } from '../../../../src/lib/user-remap.js';
+import { type RemapFacts, remappedRootOf } from '../../../../src/docker/user-remap.js';
 import { createLog } from '../../../../src/log.js';
 import { stub } from '../../../support/stub.js';
 

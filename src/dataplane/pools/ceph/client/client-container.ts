@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { Engine } from '../../../../docker/engine.js';
-import { ROLE_LABEL } from '../../../../lib/container-labels.js';
+import { ROLE_LABEL } from '../../../../docker/container-labels.js';
 import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { CEPH_CLIENT_NAME, type RoleContainer, type RoleContainers } from '../../../roles/role-container.js';

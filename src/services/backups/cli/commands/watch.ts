@@ -1,5 +1,5 @@
 /** Declares the commands that verify backups, and that report how they end. */
-import { notificationKinds } from '../../../../lib/notification-kinds.js';
+import { notificationKinds } from '../../../../cluster/notifications/notification-kinds.js';
 import {
   type Command,
   flag,

@@ -13,7 +13,7 @@ import {
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import type { Ctx } from '../../../../../src/context.js';
 import { AppError } from '../../../../../src/errors.js';
-import { PROJECT_LABEL } from '../../../../../src/lib/container-labels.js';
+import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';

@@ -7,7 +7,7 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import { repairRepository } from '../../../../../src/services/backups/cli/repair.js';
 import type { AdminClient } from '../../../../../src/cli/clients.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
-import { PROJECT_LABEL } from '../../../../../src/lib/container-labels.js';
+import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { backupHealthOf } from '../../../../../src/services/backups/backup-health.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/backup-cluster.js';

@@ -1,7 +1,7 @@
 /** The Docker contexts for the plugin's sockets, as files in the folder of Docker's configuration. */
 import { hash } from 'node:crypto';
 import path from 'node:path';
-import { asObject, asText, parseJson } from './json.js';
+import { asObject, asText, parseJson } from '../../lib/json.js';
 
 /** Name of the socket for all hosts, in the directory of the plugin's sockets. */
 export const CLUSTER_SOCKET = 'docker.sock';

@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { planDataMount } from '../../../src/lib/data-directory.js';
+import { planDataMount } from '../../../src/config/data-directory.js';
 
 const STATE = '/var/lib/openebs';
 const DATA = '/mnt/disk/openebs';

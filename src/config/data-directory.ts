@@ -8,10 +8,10 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../errors.js';
-import { exists, unlessMissing } from './files.js';
-import { findParentProcess, type HostFile, locateOnHost } from './host-root.js';
-import { contains, mountpointsIn, parseMountInfo } from './mount-info.js';
-import { few } from './text.js';
+import { exists, unlessMissing } from '../lib/files.js';
+import { findParentProcess, type HostFile, locateOnHost } from '../lib/host-root.js';
+import { contains, mountpointsIn, parseMountInfo } from '../lib/mount-info.js';
+import { few } from '../lib/text.js';
 
 const STATE = '/var/lib/openebs';
 /** Name of the note. plugin/release/uninstall.sh knows it too. */

@@ -2,7 +2,7 @@
  * What the labels of a container prove. The engine copies the labels of an image to each of its containers, and nothing marks them
  * there. So a label alone proves nothing: whoever has built the image may have set it.
  */
-import { asObject, asText, type JsonObject } from './json.js';
+import { asObject, asText, type JsonObject } from '../lib/json.js';
 
 /** The plugin's own containers have this label. It narrows lists; only `isOwnContainer` decides. */
 export const ROLE_LABEL = 'openebs.role';

@@ -1,6 +1,6 @@
 /** Reads /proc, /sys and /dev, where a file can be missing or disappear at any time. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { attempt } from '../attempt.js';
+import { attempt } from '../../lib/attempt.js';
 
 /** Returns the content of a file, or an empty text if it cannot be read. */
 export function readFileOrEmpty(file: string): string {

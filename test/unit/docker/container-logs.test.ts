@@ -1,7 +1,7 @@
 import { PassThrough, Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { followLogs, type LogQuery, readLogs } from '../../../src/lib/container-logs.js';
+import { followLogs, type LogQuery, readLogs } from '../../../src/docker/container-logs.js';
 import { asText } from '../../../src/lib/json.js';
 
 const frame = (stream: number, text: string) => {

@@ -1,6 +1,6 @@
 /** Where the files of a Compose project are, according to the labels of its containers. */
 import path from 'node:path';
-import { asText, type JsonObject } from './json.js';
+import { asText, type JsonObject } from '../lib/json.js';
 
 /** The absolute paths from which Compose has read a project. They can be paths of another machine. */
 export interface ComposeSource {

@@ -5,8 +5,8 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { listenBounded } from './bounded-listener.js';
-import { answerOnce, WaitingRoom } from './waiting-room.js';
+import { listenBounded } from '../lib/bounded-listener.js';
+import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 
 /** What a server answers, and to whom. */
 export interface LoopbackOptions {

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { release } from 'node:os';
 import path from 'node:path';
-import { isOlder } from '../engine-api.js';
+import { isOlder } from '../../docker/engine-api.js';
 import { type Check, fail, ok, skip, warn } from './check.js';
 import { readDirectoryOrEmpty, readFileOrEmpty } from './system-files.js';
 

@@ -7,13 +7,13 @@
 import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import { isOwnContainer, roleInEvent } from './container-labels.js';
-import { readText } from './http-call.js';
-import { asObject, asText, type JsonObject, parseJson } from './json.js';
-import { linesOf } from './lines.js';
-import { readTimedLines, type TimedLine } from './log-lines.js';
-import { RecentMap } from './recent-map.js';
-import { backoffMs } from './retry.js';
-import { isAborted, sleep } from './sleep.js';
+import { readText } from '../lib/http-call.js';
+import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
+import { linesOf } from '../lib/lines.js';
+import { readTimedLines, type TimedLine } from '../lib/log-lines.js';
+import { RecentMap } from '../lib/recent-map.js';
+import { backoffMs } from '../lib/retry.js';
+import { isAborted, sleep } from '../lib/sleep.js';
 
 /**
  * Sends a GET request to the engine.
