@@ -50,8 +50,7 @@ function problemOfPackage(file, name) {
   if (file.startsWith(page))
     return ofPage.includes(name) ? null : `the page imports only ${ofPage.join(', ')}`;
   const from = isOfCommand(file) ? 'cli' : roomOf(file);
-  if (from === 'cli' && !isPackageOfCommand(name))
-    return 'the command imports no package but commander';
+  if (from === 'cli' && !isPackageOfCommand(name)) return 'the command imports no package but commander';
   const rooms = owners[name];
   return rooms && !rooms.includes(from) ? `only ${rooms.join(', ')} may import ${name}` : null;
 }
@@ -83,7 +82,8 @@ function findLoadedPackage(file, name, visited = new Set()) {
   if (!name.startsWith('.')) return isPackageOfCommand(name) ? null : [name];
   const loaded = resolveImport(file, name);
   // The rule checks each file of the command by itself.
-  if (isOfCommand(loaded) || isServiceIndex(loaded) || visited.has(loaded) || !existsSync(loaded)) return null;
+  if (isOfCommand(loaded) || isServiceIndex(loaded) || visited.has(loaded) || !existsSync(loaded))
+    return null;
   visited.add(loaded);
   for (const [, next] of readFileSync(loaded, 'utf8').matchAll(LOADED_IMPORT)) {
     const rest = findLoadedPackage(loaded, next, visited);
