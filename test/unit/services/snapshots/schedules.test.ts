@@ -43,7 +43,9 @@ async function snapshotsOf(cluster: UndoCluster): Promise<string[]> {
 }
 
 async function update(cluster: UndoCluster, options: Record<string, string>): Promise<void> {
-  await cluster.on('two', ({ deps }) => updateVolume(ctx, deps, 'db', options));
+  await cluster.on('two', ({ deps }) =>
+    updateVolume(ctx, { ...deps, link: cluster.undo('two').link }, 'db', options),
+  );
   await cluster.on('one', ({ deps }) => deps.records.fetch(ctx, 'db'));
 }
 
@@ -246,7 +248,9 @@ it('accepts a schedule while the host with the data is unavailable', async () =>
   const cluster = await start('');
   cluster.plugin('one').die();
   cluster.away.add('one');
-  await cluster.on('two', ({ deps }) => updateVolume(ctx, deps, 'db', { snapshots: 'daily:1' }));
+  await cluster.on('two', ({ deps }) =>
+    updateVolume(ctx, { ...deps, link: cluster.undo('two').link }, 'db', { snapshots: 'daily:1' }),
+  );
   expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: 'daily:1' });
 });
 
