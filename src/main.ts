@@ -12,7 +12,7 @@ import { noteRejectedSettings } from './config/rejected-settings.js';
 import { sleep } from './lib/sleep.js';
 import { registerCommand, unregisterCommand } from './app/startup/command.js';
 import { mountDataDirectory } from './app/startup/data-directory.js';
-import { loadServices } from './services/list.js';
+import { loadPlugins, loadServices, loadSettings } from './services/list.js';
 import { createVolumeDriver } from './volumes/driver/server.js';
 
 /**
@@ -41,12 +41,9 @@ const view = (hostPath: string) => HOST_ROOT + hostPath;
 async function readSettings() {
   const { parseConfig } = await import('./config/config.js');
   const { createLog } = await import('./log.js');
-  const declared = await Promise.all(services.flatMap((service) => service.settings?.() ?? []));
+  const ofServices = await loadSettings();
   try {
-    const config = parseConfig(
-      env,
-      declared.flatMap(({ settings }) => settings),
-    );
+    const config = parseConfig(env, ofServices);
     return { config, log: createLog(config.logLevel) };
   } catch (reason) {
     const { message } = AppError.from(reason);
@@ -126,7 +123,7 @@ if (accepted === null)
 const { StartingService } = await import('./volumes/requests/starting-service.js');
 const { createDriverRouter } = await import('./volumes/driver/router.js');
 const { startApp } = await import('./app/app.js');
-const plugins = await Promise.all(services.map(async (one) => (await one.plugin()).plugin));
+const plugins = await loadPlugins();
 
 const service = new StartingService();
 const app = startApp(config, service, {

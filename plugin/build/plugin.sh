@@ -92,7 +92,6 @@ node=$(linux_node)
 say 'plugin: compiling src/'
 rm -rf "$build/plugin.new" "$build/plugin.hash"
 mkdir -p "$build/plugin.new"
-cp "$top/config.json" "$build/plugin.new/config.json"
 cp -a "$base" "$build/plugin.new/rootfs"
 app=$build/plugin.new/rootfs/app
 mkdir -p "$app"
@@ -107,6 +106,11 @@ cp "$programs/openebs-mounter" "$build/plugin.new/rootfs/usr/bin/"
 chmod 755 "$build/plugin.new/rootfs/usr/bin/node" "$build/plugin.new/rootfs/usr/bin/openebs-mounter"
 cp "$top/package.json" "$top/config.json" "$app/"
 cp -a "$modules" "$app/node_modules"
+(cd "$app" && "$top/node_modules/.bin/node" --input-type=module -e '
+    import { pluginConfigWith } from "./dist/config/config.js";
+    import { loadSettings } from "./dist/services/list.js";
+    console.log(JSON.stringify(pluginConfigWith(await loadSettings()), null, 2));') >"$build/plugin.new/config.json" ||
+    die 'cannot add the settings of the services to config.json' 'see the messages above'
 cp "$build/image.tar.gz" "$build/image.json" "$app/"
 ceph_reference >"$app/ceph-image"
 add_command "$build/plugin.new/rootfs"
@@ -115,8 +119,9 @@ if is_root && [ "$(uname -s)" = Linux ]; then
     new=$build/plugin.new/rootfs
     mknod -m 666 "$new/dev/null" c 1 3
     mknod -m 666 "$new/dev/urandom" c 1 9
-    # app.js and config.js import all modules, but start nothing.
-    chroot "$new" /usr/bin/node -e 'Promise.all([import("/app/dist/app/app.js"), import("/app/dist/config/config.js")])
+    # These import all modules, but start nothing.
+    chroot "$new" /usr/bin/node -e 'Promise.all([import("/app/dist/app/app.js"), import("/app/dist/config/config.js"),
+        import("/app/dist/services/list.js").then((list) => list.loadPlugins())])
         .catch((error) => { console.error(error); process.exit(1); })' ||
         die 'the plugin does not load in its root file system' \
             'if a package is missing, prune_modules in plugin/build/plugin.sh has removed too much'

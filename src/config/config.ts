@@ -36,13 +36,20 @@ interface PluginConfig {
   readonly env: readonly { readonly name: string; readonly value: string; readonly description: string }[];
 }
 
-const { env: declared } = JSON.parse(
+const pluginConfig = JSON.parse(
   readFileSync(new URL('../../config.json', import.meta.url), 'utf8'),
 ) as PluginConfig;
 
-/** Default and description of each setting. docs/settings.md has a table generated from them. */
-export const settings: Readonly<Record<string, readonly [fallback: string, description: string]>> =
-  Object.fromEntries(declared.map(({ name, value, description }) => [name, [value, description]]));
+/** Returns config.json with the settings of the services. The build gives this to Docker, and docs/settings.md has its table. */
+export function pluginConfigWith(ofServices: readonly Setting<unknown>[]): PluginConfig {
+  const added = ofServices.map(({ name, description, fallback }) => ({
+    name,
+    description,
+    value: fallback,
+    settable: ['value'],
+  }));
+  return { ...pluginConfig, env: [...pluginConfig.env, ...added] };
+}
 
 /** The settings of the plugin, checked and converted. Paths are those on the host: `HostPaths.view` converts them for the plugin. */
 export interface Config extends VolumeConfig {
@@ -80,6 +87,9 @@ export interface Config extends VolumeConfig {
 /** A setting that belongs to a service. */
 export interface Setting<T> {
   readonly name: string;
+  /** Users read it in `docker plugin inspect`, and in docs/settings.md. */
+  readonly description: string;
+  readonly fallback: string;
   readonly type: z.ZodType<T>;
 }
 
@@ -311,9 +321,10 @@ export function parseConfig(
   ofServices: readonly Setting<unknown>[] = [],
 ): Config {
   const issues: { message: string; path: [string] }[] = [];
+  const defaults = new Map(pluginConfigWith(ofServices).env.map(({ name, value }) => [name, value]));
   const read: Read = (name, type) => {
     const given = env[name]?.trim() ?? '';
-    const parsed = type.safeParse(given === '' ? settings[name]?.[0] : given);
+    const parsed = type.safeParse(given === '' ? defaults.get(name) : given);
     if (parsed.success) return parsed.data;
     issues.push(...parsed.error.issues.map(({ message }): (typeof issues)[0] => ({ message, path: [name] })));
     // Nobody uses this value: any issue ends in an error.

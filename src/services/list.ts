@@ -1,5 +1,6 @@
 import type { CliExtension } from '../cli/extension.js';
-import type { Service } from './service.js';
+import type { Setting } from '../config/config.js';
+import type { Service, ServicePlugin } from './service.js';
 
 /** The only place that names the services. Each may build on those before it. */
 export async function loadServices(): Promise<Service[]> {
@@ -12,6 +13,16 @@ export async function loadServices(): Promise<Service[]> {
     import('./failover/index.js'),
   ]);
   return modules.map(({ service }) => service);
+}
+
+export async function loadSettings(): Promise<Setting<unknown>[]> {
+  const parts = (await loadServices()).flatMap((service) => service.settings?.() ?? []);
+  return (await Promise.all(parts)).flatMap(({ settings }) => settings);
+}
+
+export async function loadPlugins(): Promise<ServicePlugin[]> {
+  const parts = (await loadServices()).map((service) => service.plugin());
+  return (await Promise.all(parts)).map(({ plugin }) => plugin);
 }
 
 /** Loads what the services add to the command. */

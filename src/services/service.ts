@@ -19,7 +19,7 @@ export interface Service {
   /** The name of its folder. */
   readonly name: string;
   readonly boot?: () => Promise<{ readonly boot: BootTask }>;
-  /** config.json declares them to Docker. An invalid value makes `docker plugin enable` fail. */
+  /** The build adds them to config.json. An invalid value makes `docker plugin enable` fail. */
   readonly settings?: () => Promise<{ readonly settings: readonly Setting<unknown>[] }>;
   readonly plugin: () => Promise<{ readonly plugin: ServicePlugin }>;
   /** The only part that is bundled into the command. */

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { parseConfig } from '../../src/config/config.js';
+import { parseConfig, pluginConfigWith, settingOf } from '../../src/config/config.js';
 import { fileSystems } from '../../src/config/values.js';
 import { AppError } from '../../src/errors.js';
+import { loadSettings } from '../../src/services/list.js';
 
 const root = new URL('../../', import.meta.url);
 const pluginConfig = z
@@ -241,6 +242,31 @@ describe('settings', () => {
     expect(text).toContain('LOG_LEVEL');
     expect(text).toContain('DEFAULT_SIZE');
     expect(text).toContain('ETCD_PORT');
+  });
+});
+
+describe('the setting of a service', () => {
+  const setting = { name: 'COLOR', description: 'A color', fallback: 'grey', type: z.enum(['grey', 'blue']) };
+
+  it('has its default, and is checked together with the others', () => {
+    expect(settingOf(parseConfig({}, [setting]), setting)).toBe('grey');
+    expect(settingOf(parseConfig({ COLOR: 'blue' }, [setting]), setting)).toBe('blue');
+    expect(() => parseConfig({ COLOR: 'pink', LOG_LEVEL: 'loud' }, [setting])).toThrow(/LOG_LEVEL[^]*COLOR/);
+  });
+
+  it('is offered to Docker', () => {
+    expect(pluginConfigWith([setting])).toEqual({
+      ...pluginConfig,
+      env: [
+        ...pluginConfig.env,
+        { name: 'COLOR', description: 'A color', value: 'grey', settable: ['value'] },
+      ],
+    });
+  });
+
+  it('has a valid default in each service', async () => {
+    const all = await loadSettings();
+    expect(Object.keys(parseConfig({}, all).ofServices)).toHaveLength(all.length);
   });
 });
 

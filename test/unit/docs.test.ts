@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { globalOptions, isReadOnlyCall } from '../../src/cli/command-line/declaration.js';
 import { termOfOption, usageOf } from '../../src/cli/command-line/help.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
-import { parseConfig, settings } from '../../src/config/config.js';
+import { parseConfig, pluginConfigWith } from '../../src/config/config.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMetrics, type MetricsSource } from '../../src/registrator/metrics.js';
 import type { PolicyDefinition } from '../../src/registrator/policies/policy.js';
@@ -22,8 +22,8 @@ import { settings as registratorSettings } from '../../src/registrator/standalon
 import { optionTable } from '../../src/config/volume-options/options.js';
 import { commands, commandTable } from '../support/commands.js';
 import { stub } from '../support/stub.js';
-import { loadPlugins } from '../support/services.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
+import { loadPlugins, loadSettings } from '../../src/services/list.js';
 
 const plugins = await loadPlugins();
 
@@ -102,6 +102,7 @@ async function metricsTable(): Promise<string> {
 }
 
 async function tables(): Promise<Readonly<Record<string, string>>> {
+  const { env } = pluginConfigWith(await loadSettings());
   return {
     'volume-options': table(
       ['Option', 'Default', 'Meaning', 'Allowed'],
@@ -115,7 +116,9 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
         allowed === 'see below' ? 'a list for each file system: `-o help` prints it' : allowed,
       ]),
     ),
-    settings: settingsTable(settings),
+    settings: settingsTable(
+      Object.fromEntries(env.map(({ name, value, description }) => [name, [value, description]])),
+    ),
     'registrator-settings': settingsTable(registratorSettings),
     commands: table(
       ['Command', 'What it does'],
