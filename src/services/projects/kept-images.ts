@@ -4,7 +4,7 @@ import { type Image, imageShape } from '../../docker/shapes.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
 import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
-import { changeShared } from './shared-objects.js';
+import { changeShared } from '../../docker/shared-objects.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
 type EngineDeps = Pick<ProjectDeps, 'engine'>;

@@ -8,7 +8,7 @@ import type { ProjectDeps } from './deps.js';
 import { restoreReference, restoreReferences, type TaggingDeps } from './kept-images.js';
 import type { Manifest, SavedContainer, SavedNetwork } from './manifest.js';
 import { HASH_LABEL, withNewIds } from './saved-container.js';
-import { changeShared } from './shared-objects.js';
+import { changeShared } from '../../docker/shared-objects.js';
 
 type EngineDeps = Pick<ProjectDeps, 'engine'>;
 

@@ -1,7 +1,7 @@
 /** Lets one project at a time change an object that projects share. The engine has no change that depends on a condition. */
-import type { Ctx } from '../../context.js';
-import type { DockerClient } from '../../docker/client.js';
-import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import type { Ctx } from '../context.js';
+import type { DockerClient } from './client.js';
+import { KeyedMutex } from '../lib/keyed-mutex.js';
 
 const mutexes = new WeakMap<DockerClient, KeyedMutex>();
 
