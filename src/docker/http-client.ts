@@ -4,7 +4,6 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import type { JsonObject } from '../lib/json.js';
-import { writeTar } from '../lib/tar.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from './client.js';
 import { runCommand, type ShellCommand } from './container-commands.js';
@@ -29,6 +28,7 @@ import {
   type Summary,
   versionShape,
 } from './shapes.js';
+import { writeTar } from './tar.js';
 
 const PING_TIMEOUT_MS = 1000;
 /** A change of a container can mount or unmount its volumes. This is long enough for one or two. */

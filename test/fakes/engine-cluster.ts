@@ -22,9 +22,9 @@ import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json.js';
 import { sleep } from '../../src/lib/sleep.js';
-import { writeTar } from '../../src/lib/tar.js';
 import { createLog } from '../../src/log.js';
 import type { State } from '../../src/cluster/state/state.js';
+import { writeTar } from '../../src/docker/tar.js';
 import { createMemoryState } from './memory-state.js';
 
 interface FakeObject {

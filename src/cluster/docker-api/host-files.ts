@@ -4,11 +4,11 @@ import { Readable } from 'node:stream';
 import { text as readAll } from 'node:stream/consumers';
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
+import { firstEntryOf, readTar, type TarFile, type TarLink, writeDirectory, writeTar } from '../../docker/tar.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { readTar, type TarFile, type TarLink, withoutContent, writeTar } from '../../lib/tar.js';
 import type { EngineClient } from './engine-client.js';
 
 /** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
@@ -109,7 +109,7 @@ export class HostFiles {
 
   /** Returns a tar archive of a directory of this host, without its content. */
   async packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return withoutContent(await this.#pack(ctx, this.#mountUnderBaseName(directory), HEADER_BYTES));
+    return writeDirectory((await firstEntryOf(await this.#pack(ctx, this.#mountUnderBaseName(directory), HEADER_BYTES)))!);
   }
 
   /** Writes what was packed at this path. */

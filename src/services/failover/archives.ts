@@ -1,24 +1,30 @@
 /** Compares the tar archives of the files that go to a standby. */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { readFilesAndLinks } from '../../lib/tar.js';
+import { readFilesAndLinks, readTar } from '../../docker/tar.js';
 
 /** Returns a hash of the names, contents and links in an archive. Times, owners and modes differ between hosts, so they do not count. */
-export function digestOf(archive: Buffer): string {
+export async function digestOf(archive: Buffer): Promise<string> {
   return createHash('sha256')
-    .update(JSON.stringify(readFilesAndLinks(archive, 'latin1')))
+    .update(JSON.stringify(await readFilesAndLinks(archive, 'latin1')))
     .digest('hex');
 }
 
 /** Lists the regular files and the links in an archive. */
-export function namesIn(archive: Buffer): string[] {
-  return readFilesAndLinks(archive).map(({ name }) => name);
+export async function namesIn(archive: Buffer): Promise<string[]> {
+  return (await readFilesAndLinks(archive)).map(({ name }) => name);
+}
+
+/** Returns the content of the first regular file in an archive. */
+export async function textIn(archive: Buffer | undefined): Promise<string | undefined> {
+  return archive && (await readTar(archive))[0]?.content;
 }
 
 /** True if the whole has each file and link of the part, with the same content. */
-export function isPartOf(part: Buffer, whole: Buffer): boolean {
-  const all = readFilesAndLinks(whole, 'latin1');
-  return readFilesAndLinks(part, 'latin1').every((entry) => all.some((one) => isDeepStrictEqual(one, entry)));
+export async function isPartOf(part: Buffer, whole: Buffer): Promise<boolean> {
+  const all = await readFilesAndLinks(whole, 'latin1');
+  const entries = await readFilesAndLinks(part, 'latin1');
+  return entries.every((entry) => all.some((one) => isDeepStrictEqual(one, entry)));
 }
 
 /**
@@ -27,10 +33,10 @@ export function isPartOf(part: Buffer, whole: Buffer): boolean {
  * @param former the digest from the time when the project ran here
  * @param names the files of the newer version
  */
-export function isReplaceable(
+export async function isReplaceable(
   present: Buffer,
   former: string | undefined,
   names: readonly string[],
-): boolean {
-  return digestOf(present) === former && namesIn(present).every((name) => names.includes(name));
+): Promise<boolean> {
+  return (await digestOf(present)) === former && (await namesIn(present)).every((name) => names.includes(name));
 }

@@ -90,16 +90,16 @@ async function mustPlace(
 ): Promise<boolean> {
   if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
   const archive = Buffer.from(base64, 'base64');
-  const names = namesIn(archive);
+  const names = await namesIn(archive);
   if (names.length === 0) return false;
   const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict')) return null;
     throw reason;
   });
-  if (present && digestOf(present) === digestOf(archive)) return false;
+  if (present && (await digestOf(present)) === (await digestOf(archive))) return false;
   // Another project has created the directory for its own files. After the first try, a user may have deleted the others.
-  if (present && placed === undefined && isPartOf(present, archive)) return true;
-  if (present && isReplaceable(present, (await bundles.formerFiles(name))[path], names)) return true;
+  if (present && placed === undefined && (await isPartOf(present, archive))) return true;
+  if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names))) return true;
   ctx.log.warn(
     { project: titleOf(name), path },
     'this host keeps its own version of a file of the project: check it before you run Compose',

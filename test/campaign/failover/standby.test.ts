@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage } from '../../../src/services/failover/admin-routes.js';
 import type { StandbyBundle } from '../../../src/services/failover/bundles.js';
-import { readTar } from '../../../src/lib/tar.js';
+import { readTar } from '../../../src/docker/tar.js';
 import type { FailoverRecord } from '../../../src/services/failover/failover-record.js';
 import type { FailoverView } from '../../../src/services/failover/view.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
@@ -107,7 +107,8 @@ async function changeSite(host: LabHost, script: string): Promise<void> {
       ?.shell(`cat ${BUNDLES}/site@${String(version)}*`);
     expect(read?.code).toBe(0);
     const { files } = JSON.parse(read!.stdout) as StandbyBundle;
-    expect(files.flatMap(({ base64 }) => readTar(Buffer.from(base64, 'base64')))).toContainEqual(
+    const archives = await Promise.all(files.map(({ base64 }) => readTar(Buffer.from(base64, 'base64'))));
+    expect(archives.flat()).toContainEqual(
       expect.objectContaining({ content }),
     );
   });

@@ -4,7 +4,7 @@ import type { Ctx } from '../../../src/context.js';
 import type { DockerClient } from '../../../src/docker/client.js';
 import { openEngine } from '../../../src/docker/engine-call.js';
 import { HttpDockerClient } from '../../../src/docker/http-client.js';
-import { writeTar } from '../../../src/lib/tar.js';
+import { writeTar } from '../../../src/docker/tar.js';
 import { createLog } from '../../../src/log.js';
 import { createNetworks, restoreContainer } from '../../../src/services/projects/replacement.js';
 import { saveContainer } from '../../../src/services/projects/saved-container.js';

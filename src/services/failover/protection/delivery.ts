@@ -5,11 +5,11 @@ import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { readTar } from '../../../lib/tar.js';
 import type { SavedImage } from '../../projects/manifest.js';
 import { type ImageIds, sendImages } from '../../projects/sending/images.js';
 import type { Bundle } from '../../projects/sending/bundle.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
+import { textIn } from '../archives.js';
 import type { StandbyBundle } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { type Assessment, standbyTagOf } from './needs.js';
@@ -50,7 +50,7 @@ export async function deliver(
     tagOf: standbyTagOf,
     reportProgress,
   });
-  const bundle = bundleOf(assessment, ids);
+  const bundle = await bundleOf(assessment, ids);
   const files = [...assessment.archives].map(([path, archive]) => ({
     path,
     base64: archive.toString('base64'),
@@ -84,7 +84,7 @@ function idThere({ id, reference }: SavedImage, ids: ImageIds): string {
   return there;
 }
 
-function bundleOf({ observed, compose }: Assessment, ids: ImageIds): Bundle {
+async function bundleOf({ observed, compose }: Assessment, ids: ImageIds): Promise<Bundle> {
   const containers = observed.containers.map((container) => {
     const { id, reference } = container.image;
     const there = idThere(container.image, ids);
@@ -95,8 +95,6 @@ function bundleOf({ observed, compose }: Assessment, ids: ImageIds): Bundle {
   });
   const deployment = { source: compose.source, files: [], services: null, volumes: [], images: [] };
   const { name: project, networks, volumes } = observed;
-  const texts = compose.source.files
-    .map((path) => compose.archives.get(path))
-    .map((archive) => archive && readTar(archive)[0]?.content);
+  const texts = await Promise.all(compose.source.files.map((path) => textIn(compose.archives.get(path))));
   return withoutAutomaticSubnets({ project, containers, networks, volumes, deployment }, texts);
 }

@@ -2,14 +2,13 @@
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
-import { readTar } from '../../../lib/tar.js';
 import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
 import type { Deployment, SavedContainer } from '../../projects/manifest.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../../cluster/docker-api/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { digestOf, namesIn } from '../archives.js';
+import { digestOf, namesIn, textIn } from '../archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { PathNeed } from './routes.js';
@@ -63,7 +62,7 @@ export async function readMountedFiles(
     if (problem !== null) problems.push(problem);
     else if (!isOfEachHost(path)) {
       const archive = await deps.hosts.pack(ctx, path);
-      const need = needOf(path, kind, archive);
+      const need = await needOf(path, kind, archive);
       if (archive) archives.set(path, archive);
       needs.push(need);
       if (isSpecialFile(need))
@@ -76,9 +75,9 @@ export async function readMountedFiles(
 }
 
 /** @param archive null if the path is too large */
-function needOf(path: string, kind: PathKind, archive: Buffer | null): PathNeed {
+async function needOf(path: string, kind: PathKind, archive: Buffer | null): Promise<PathNeed> {
   if (archive === null) return { path, kind, digest: null, isLarge: true, names: [] };
-  return { path, kind, digest: digestOf(archive), isLarge: false, names: namesIn(archive) };
+  return { path, kind, digest: await digestOf(archive), isLarge: false, names: await namesIn(archive) };
 }
 
 function isSpecialFile({ kind, isLarge, names }: PathNeed): boolean {
@@ -111,7 +110,7 @@ export async function readComposeFiles(
     const isFile = (await deps.hosts.kindOf(ctx, deps.node, path)) === 'file';
     const archive = isFile ? await deps.hosts.pack(ctx, path) : null;
     if (archive) archives.set(path, archive);
-    return (archive && readTar(archive)[0]?.content) ?? '';
+    return (archive && (await textIn(archive))) ?? '';
   };
   const composeFiles = new Set(source.files);
   const otherFiles = new Set(source.envFiles);
@@ -157,6 +156,6 @@ async function unmountedSecretsOf(ctx: Ctx, engine: DockerClient, { id }: SavedC
   const mounted = mounts.map(({ Destination }) => Destination);
   const isMounted = (path: string) => mounted.some((one) => `${path}/`.startsWith(`${one}/`));
   const archive = isMounted(SECRETS) ? null : await engine.readFile(ctx, id, SECRETS);
-  const paths = (archive ? namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));
+  const paths = (archive ? await namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));
   return paths.filter((path) => !isMounted(path));
 }

@@ -172,7 +172,7 @@ async function isContentUsable(
   const archive = await deps.hosts.pack(ctx, path);
   // Of a large one, the plugin only knows that it is large on both hosts.
   if (archive === null || digest === null) return archive === null && digest === null;
-  if (digestOf(archive) === digest) return true;
+  if ((await digestOf(archive)) === digest) return true;
   const isInUse = (await deps.engine.mountedPaths(ctx)).some((one) => `${one}/`.startsWith(`${path}/`));
   return !isInUse && isReplaceable(archive, (await deps.bundles.formerFiles(name))[path], names);
 }

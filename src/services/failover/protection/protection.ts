@@ -204,7 +204,7 @@ export class Protection {
     }
     const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
-    await deps.bundles.noteFiles(record.name, ownFilesOf(assessment));
+    await deps.bundles.noteFiles(record.name, await ownFilesOf(assessment));
     project.memoryBytes = assessment.needs.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]
@@ -247,10 +247,11 @@ export class Protection {
 }
 
 /** Returns path -> digest. A file outside of the project's directory may belong to the host, or to other projects too. */
-function ownFilesOf({ archives, compose }: Assessment): Record<string, string> {
+async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<string, string>> {
   const { directory } = compose.source;
   const own = [...archives].filter(([path]) => directory !== '' && `${path}/`.startsWith(`${directory}/`));
-  return Object.fromEntries(own.map(([path, archive]) => [path, digestOf(archive)]));
+  const digests = own.map(async ([path, archive]) => [path, await digestOf(archive)] as const);
+  return Object.fromEntries(await Promise.all(digests));
 }
 
 /** Asks for the operations only if a container has stopped. */

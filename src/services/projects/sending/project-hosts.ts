@@ -2,7 +2,7 @@
 import type { PathKind } from '../../../cluster/docker-api/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { TarFile } from '../../../lib/tar.js';
+import type { TarFile } from '../../../docker/tar.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
 export interface ProjectHosts {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { engineEndpoint } from '../../../../src/cli/command-line/docker-globals.js';
 import { createContextFollower } from '../../../../src/cluster/docker-api/context-follower.js';
-import { readTar, type TarFile, type TarLink, writeTar } from '../../../../src/lib/tar.js';
+import { readTar, type TarFile, type TarLink, writeTar } from '../../../../src/docker/tar.js';
 import { attempt } from '../../../../src/lib/attempt.js';
 import { createLog } from '../../../../src/log.js';
 
@@ -14,7 +14,7 @@ import { createLog } from '../../../../src/log.js';
 const files = {
   hasDirectory: (_ctx: unknown, folder: string) => Promise.resolve(!folder.startsWith('/removed')),
   read: (_ctx: unknown, folder: string) =>
-    Promise.resolve(readTar(execFileSync('tar', ['-cC', folder, '.']))),
+    readTar(execFileSync('tar', ['-cC', folder, '.'])),
   write(_ctx: unknown, folder: string, entries: readonly (TarFile | TarLink)[]) {
     execFileSync('tar', ['-xC', folder], { input: writeTar(entries) });
     return Promise.resolve();

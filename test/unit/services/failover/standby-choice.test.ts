@@ -17,9 +17,9 @@ import {
 import type { Cover } from '../../../../src/services/failover/protection/record-changes.js';
 import { checkRoute } from '../../../../src/services/failover/protection/routes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
-import { writeTar } from '../../../../src/lib/tar.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import { writeTar } from '../../../../src/docker/tar.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
@@ -220,13 +220,13 @@ describe('the choice of a standby', () => {
     const Binds = ['/srv/conf:/conf:ro'];
     const older = writeTar([{ name: 'file', content: 'older' }]);
     for (const host of [one, two, three]) host.files.set('/srv/conf', host === one ? 'newer' : 'older');
-    two.former = { '/srv/conf': digestOf(older) };
+    two.former = { '/srv/conf': await digestOf(older) };
     expect(await coverOf({ Binds })).toMatchObject({ standby: 'two' });
     two.engine.images.set('reader', {});
     await two.engine.create(ctx, 'containers', 'reader', { Image: 'reader', HostConfig: { Binds } });
     await two.engine.startContainer(ctx, 'reader');
     expect(await coverOf({ Binds })).toMatchObject({ standby: null });
-    expect(isReplaceable(older, digestOf(older), ['renamed'])).toBe(false);
+    expect(await isReplaceable(older, await digestOf(older), ['renamed'])).toBe(false);
   });
 
   it('leaves each host its own system files, socket of Docker and large files', async () => {

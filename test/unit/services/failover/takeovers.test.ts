@@ -14,13 +14,13 @@ import type { HoldList } from '../../../../src/services/failover/takeover/boot-h
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
 import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
 import { MOST_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
-import { writeTar } from '../../../../src/lib/tar.js';
 import { saveContainer } from '../../../../src/services/projects/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
+import { writeTar } from '../../../../src/docker/tar.js';
 import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';

@@ -6,11 +6,11 @@ import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import type { StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
 import { asText } from '../../../../src/lib/json.js';
-import { readTar, writeTar } from '../../../../src/lib/tar.js';
 import { startContainers } from '../../../../src/services/projects/lifecycle.js';
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
+import { readTar, writeTar } from '../../../../src/docker/tar.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
@@ -59,10 +59,9 @@ beforeEach(() => {
     hosts: stub<FailoverDeps['hosts']>({
       kindOf: (_ctx, _node, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
       pack: (_ctx, path) => Promise.resolve(archiveOf(path, Object.fromEntries(filesAt(path)))),
-      unpack: (_ctx, path, archive) => {
-        for (const { name, content } of readTar(archive)) files.set(`${dirname(path)}/${name}`, content);
+      unpack: async (_ctx, path, archive) => {
+        for (const { name, content } of await readTar(archive)) files.set(`${dirname(path)}/${name}`, content);
         written.push(path);
-        return Promise.resolve();
       },
     }),
   });

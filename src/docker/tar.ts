@@ -1,0 +1,124 @@
+/** Small tar archives in memory, in which files travel from and to a Docker engine. */
+import { constants } from 'node:fs';
+import { createRequire } from 'node:module';
+import { Readable, type Writable } from 'node:stream';
+import { AppError } from '../errors.js';
+
+/** The part of the package `tar-stream` that this file uses. Its version has no types. */
+interface TarStream {
+  extract(): Writable;
+  pack(): Readable & { entry(header: Partial<Header>, content?: string): void; finalize(): void };
+}
+
+interface Header {
+  readonly name: string;
+  readonly type: string;
+  readonly size: number;
+  readonly mode: number;
+  readonly uid: number;
+  readonly gid: number;
+  readonly mtime: Date;
+  readonly linkname: string | null;
+  /** The values that do not fit into the fields above. */
+  readonly pax?: Readonly<Record<string, string>>;
+}
+
+const tar = createRequire(import.meta.url)('tar-stream') as TarStream;
+
+/** A regular file. Its name is relative. */
+export interface TarFile {
+  readonly name: string;
+  readonly content: string;
+}
+
+/** A symbolic link. */
+export interface TarLink {
+  readonly name: string;
+  readonly target: string;
+}
+
+/** What an archive says about an entry. `type` is a word such as `file`, `directory` or `fifo`. */
+export type TarEntry = Pick<Header, 'name' | 'type' | 'size' | 'mode' | 'uid' | 'gid' | 'mtime'>;
+
+/** tar-stream recurses for each header within a chunk, so a large chunk of empty headers would overflow the stack. */
+const CHUNK_BYTES = 2 ** 15;
+
+/**
+ * The regular files of an archive. With `latin1`, each byte of a content is one character.
+ * @throws `conflict` if the archive is damaged or incomplete
+ */
+export async function readTar(archive: Buffer, encoding: 'utf8' | 'latin1' = 'utf8'): Promise<TarFile[]> {
+  return (await readFilesAndLinks(archive, encoding)).filter((entry) => 'content' in entry);
+}
+
+/** Like `readTar`, with the symbolic links. */
+export async function readFilesAndLinks(
+  archive: Buffer,
+  encoding: 'utf8' | 'latin1' = 'utf8',
+): Promise<(TarFile | TarLink)[]> {
+  const entries: Extracted[] = [];
+  await extract(archive, (entry) => entries.push(entry));
+  return entries.flatMap<TarFile | TarLink>(({ header: { name, type, linkname }, chunks }) => {
+    if (type === 'symlink') return { name, target: linkname ?? '' };
+    return type === 'file' ? { name, content: Buffer.concat(chunks).toString(encoding) } : [];
+  });
+}
+
+/** Describes the first entry. The rest of the archive may be missing. Returns null if there is no entry. */
+export async function firstEntryOf(archive: Buffer): Promise<TarEntry | null> {
+  const headers: Header[] = [];
+  await extract(archive, ({ header }) => headers.push(header)).catch(() => undefined);
+  const [first] = headers;
+  if (first === undefined) return null;
+  const { name, type, size, mode, uid, gid, mtime, pax } = first;
+  return { name, type, size, mode, mtime, uid: Number(pax?.['uid'] ?? uid), gid: Number(pax?.['gid'] ?? gid) };
+}
+
+interface Extracted {
+  readonly header: Header;
+  /** Complete when the extraction has ended. */
+  readonly chunks: readonly Buffer[];
+}
+
+function extract(archive: Buffer, onEntry: (entry: Extracted) => void): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const extractor = tar.extract();
+    extractor.on('entry', (header: Header, content: Readable, next: () => void) => {
+      if (header.size < 0) extractor.destroy(new RangeError(`${header.name} has a negative size`));
+      const chunks: Buffer[] = [];
+      onEntry({ header, chunks });
+      content.on('data', (chunk: Buffer) => chunks.push(chunk)).on('end', next);
+    });
+    extractor.on('finish', resolve).on('error', (cause) => {
+      extractor.destroy();
+      reject(AppError.from(cause, 'conflict', 'a tar archive is damaged or incomplete'));
+    });
+    Readable.from(chunksOf(archive)).pipe(extractor);
+  });
+}
+
+function* chunksOf(archive: Buffer): Generator<Buffer> {
+  for (let start = 0; start < archive.length; start += CHUNK_BYTES)
+    yield archive.subarray(start, start + CHUNK_BYTES);
+}
+
+/** An archive whose entries belong to root. Whoever unpacks it creates the directories. */
+export function writeTar(entries: readonly (TarFile | TarLink)[]): Buffer {
+  const pack = tar.pack();
+  for (const entry of entries) {
+    if ('content' in entry) pack.entry({ name: entry.name }, entry.content);
+    else pack.entry({ name: entry.name, type: 'symlink', linkname: entry.target });
+  }
+  pack.finalize();
+  return pack.read() as Buffer;
+}
+
+/** An archive with only this directory, without its content. */
+export function writeDirectory({ name, mode, uid, gid, mtime }: TarEntry): Buffer {
+  const pack = tar.pack();
+  // tar-stream would replace a mode of 0, and an ID with more than six octal digits.
+  const pax = { uid: String(uid), gid: String(gid) };
+  pack.entry({ name, type: 'directory', mode: mode | constants.S_IFDIR, uid, gid, mtime, pax });
+  pack.finalize();
+  return pack.read() as Buffer;
+}

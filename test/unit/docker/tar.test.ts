@@ -1,0 +1,72 @@
+/** GNU tar stands for the engine. */
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { firstEntryOf, readFilesAndLinks, readTar, writeDirectory, writeTar } from '../../../src/docker/tar.js';
+
+const DAMAGED = { code: 'conflict' };
+const LONG = `größe-${'x'.repeat(150)}`;
+let directory: string;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'tar-'));
+});
+
+afterEach(() => {
+  rmSync(directory, { recursive: true });
+});
+
+const pack = (...args: string[]) => execFileSync('tar', ['-cC', directory, ...args]);
+const listing = (input: Buffer) => execFileSync('tar', ['-tv', '--numeric-owner'], { input }).toString();
+
+it.each(['pax', 'gnu'])('reads long names, large files and links in the format %s', async (format) => {
+  const content = 'a'.repeat(100_000);
+  writeFileSync(join(directory, LONG), content);
+  symlinkSync(LONG, join(directory, 'link'));
+  execFileSync('mkfifo', [join(directory, 'pipe')]);
+  expect(await readFilesAndLinks(pack(`--format=${format}`, LONG, 'pipe', 'link'))).toEqual([
+    { name: LONG, content },
+    { name: 'link', target: LONG },
+  ]);
+});
+
+it('writes what it and tar can read', async () => {
+  const entries = [
+    { name: `a/${LONG}`, content: 'größe'.repeat(10_000) },
+    { name: 'empty', content: '' },
+    { name: 'link', target: 'removed' },
+  ];
+  expect(await readFilesAndLinks(writeTar(entries))).toEqual(entries);
+  expect(listing(writeTar(entries))).toMatch(/^-rw-r--r-- 0\/0 .*\n.* empty\n.* link -> removed\n$/);
+});
+
+it('keeps the mode and a large owner of a directory, from the beginning of its archive', async () => {
+  mkdirSync(join(directory, 'secret'));
+  writeFileSync(join(directory, 'secret/large'), Buffer.alloc(100_000));
+  const archive = pack('--format=pax', '--mode=0', '--owner=1000000', '--group=200000000', 'secret');
+  const entry = await firstEntryOf(archive.subarray(0, 4000));
+  expect(listing(writeDirectory(entry!))).toMatch(/^d--------- 1000000\/200000000 .* secret\/\n$/);
+});
+
+it.each([100, 512, 600])('rejects an archive that ends after %i bytes', async (length) => {
+  const archive = writeTar([{ name: 'file', content: 'a'.repeat(1000) }]);
+  await expect(readTar(archive.subarray(0, length))).rejects.toMatchObject(DAMAGED);
+});
+
+it('rejects a header with a wrong checksum', async () => {
+  const archive = writeTar([{ name: 'file', content: 'a' }]).fill('x', 0, 1);
+  await expect(readTar(archive)).rejects.toMatchObject(DAMAGED);
+});
+
+it.each(['-512', '99999999999'])('rejects a size of %s', async (size) => {
+  writeFileSync(join(directory, 'file'), 'a');
+  const archive = pack('--format=pax', `--pax-option=sizf:=${size}`, 'file');
+  archive.write('size', archive.indexOf('sizf'));
+  await expect(readTar(archive)).rejects.toMatchObject(DAMAGED);
+});
+
+it('survives megabytes of empty headers', async () => {
+  expect(await readTar(Buffer.alloc(8 * 2 ** 20))).toEqual([]);
+});
