@@ -2,7 +2,7 @@
 import { reserveName } from '../../cluster/docker-api/container-names.js';
 import { createContextFollower } from '../../cluster/docker-api/context-follower.js';
 import { EngineClient } from '../../cluster/docker-api/engine-client.js';
-import { HostFiles } from '../../cluster/docker-api/host-files.js';
+import { HostFiles } from '../../docker/host-files.js';
 import { serveClusterApi } from '../../cluster/docker-api/server.js';
 import { Engines, type EnginesDeps } from '../../cluster/engines/engines.js';
 import { serveHostSockets } from '../../cluster/engines/host-sockets.js';

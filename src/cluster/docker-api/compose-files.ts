@@ -10,7 +10,7 @@ import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { splitPair } from '../../lib/text.js';
 import { pathsOf, projectOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import type { HostFiles } from './host-files.js';
+import type { HostFiles } from '../../docker/host-files.js';
 
 /** The containers that will follow. */
 export interface Forecast {

@@ -6,7 +6,7 @@ import { CONTEXTS, planContexts } from './docker-contexts.js';
 import { unlessMissing } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import type { HostFiles } from './host-files.js';
+import type { HostFiles } from '../../docker/host-files.js';
 
 /** What is needed to keep the Docker contexts up to date. */
 export interface ContextFollowerDeps {

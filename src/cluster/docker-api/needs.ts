@@ -12,7 +12,7 @@ import {
 } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
-import type { HostFiles } from './host-files.js';
+import type { HostFiles } from '../../docker/host-files.js';
 import type { Lookup } from './lookup.js';
 import type { ProjectLocator } from './projects.js';
 

@@ -10,7 +10,7 @@ import { serveSockets } from '../../lib/socket-server.js';
 import { type AnswerDeps, type Answerer, answerers, answerRequest } from './answers.js';
 import { EngineClient, type EngineClientDeps } from './engine-client.js';
 import { FormerContainers, type FormerDeps } from './former-containers.js';
-import { HostFiles } from './host-files.js';
+import { HostFiles } from '../../docker/host-files.js';
 import { Images } from './images.js';
 import { Lookup, type ObjectLocation } from './lookup.js';
 import { nameLostHost } from './lost-host.js';

@@ -6,7 +6,7 @@ import { copiedPathsOf, referencesOf } from '../../projects/compose-references.j
 import type { Deployment, SavedContainer } from '../../projects/manifest.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
-import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import type { PathKind } from '../../../docker/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { digestOf, namesIn, textIn } from '../archives.js';
 import type { FailoverDeps } from '../deps.js';

@@ -1,5 +1,5 @@
 /** The contract for the engines and files of the hosts of the cluster. It needs CLUSTER_API=on on the other host. */
-import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../docker/tar.js';

@@ -2,10 +2,10 @@
 import type { EngineHost } from '../../../cluster/engines/engines.js';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import type { PathKind } from '../../../cluster/docker-api/host-files.js';
+import type { PathKind } from '../../../docker/host-files.js';
 import type { ImageCopy, ProjectHosts, ProjectSearch } from './project-hosts.js';
 import type { EngineClient } from '../../../cluster/docker-api/engine-client.js';
-import { HostFiles } from '../../../cluster/docker-api/host-files.js';
+import { HostFiles } from '../../../docker/host-files.js';
 import { architectureOf, copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';

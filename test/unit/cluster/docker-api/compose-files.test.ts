@@ -1,7 +1,7 @@
 /** One host for all services of a new project. With real Compose: test/campaign/cluster-api/one-engine.test.ts */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { forecastFor } from '../../../../src/cluster/docker-api/compose-files.js';
-import { HostFiles } from '../../../../src/cluster/docker-api/host-files.js';
+import { HostFiles } from '../../../../src/docker/host-files.js';
 import { type Ask, startClusterSocket } from '../../../fakes/cluster-socket.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';
 

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { FormerContainers } from '../../../../src/cluster/docker-api/former-containers.js';
-import { HostFiles } from '../../../../src/cluster/docker-api/host-files.js';
+import { HostFiles } from '../../../../src/docker/host-files.js';
 import { chooseContainerHost, explainHost } from '../../../../src/cluster/docker-api/placement.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';

@@ -2,14 +2,14 @@
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { text as readAll } from 'node:stream/consumers';
-import type { EngineHost } from '../engines/engines.js';
-import { type Ctx, withDeadline } from '../../context.js';
-import { firstEntryOf, readTar, type TarFile, type TarLink, writeDirectory, writeTar } from '../../docker/tar.js';
-import { AppError } from '../../errors.js';
-import type { HttpAnswer } from '../../lib/http-call.js';
-import { asObject, asText, parseJson } from '../../lib/json.js';
-import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { EngineClient } from './engine-client.js';
+import type { EngineHost } from '../cluster/engines/engines.js';
+import { type Ctx, withDeadline } from '../context.js';
+import { firstEntryOf, readTar, type TarFile, type TarLink, writeDirectory, writeTar } from './tar.js';
+import { AppError } from '../errors.js';
+import type { HttpAnswer } from '../lib/http-call.js';
+import { asObject, asText, parseJson } from '../lib/json.js';
+import { KeyedMutex } from '../lib/keyed-mutex.js';
+import type { EngineClient } from '../cluster/docker-api/engine-client.js';
 
 /** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
