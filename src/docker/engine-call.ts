@@ -18,6 +18,11 @@ export function statusOf(reason: unknown): number | undefined {
   return typeof reason.statusCode === 'number' ? reason.statusCode : undefined;
 }
 
+/** The HTTP status with which the engine has refused a `call`; undefined if it has not answered. */
+export function refusalOf(reason: unknown): number | undefined {
+  return reason instanceof AppError ? statusOf(reason.cause) : undefined;
+}
+
 /** Returns `absent` if the engine answers 404. */
 export async function orAbsent<T>(operation: () => Promise<T>, absent: T): Promise<T> {
   try {
@@ -31,14 +36,15 @@ export async function orAbsent<T>(operation: () => Promise<T>, absent: T): Promi
 /**
  * Runs an operation on the engine within a time limit, and translates its failure to an AppError.
  * @param what completes "cannot ..." in the error message
+ * @param timeoutMs null for a transfer of any size
  */
 export async function call<T>(
   ctx: Ctx,
   what: string,
   operation: (signal: AbortSignal) => Promise<T>,
-  timeoutMs = CALL_TIMEOUT_MS,
+  timeoutMs: number | null = CALL_TIMEOUT_MS,
 ): Promise<T> {
-  const signal = AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
+  const signal = timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
   try {
     // A request that waits for its connection notices the signal only when that is open.
     return await unlessAborted(operation(signal), signal);
@@ -138,7 +144,7 @@ function dialerOf(docker: Docker): (request: Dialed) => Promise<unknown> {
 }
 
 /** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */
-const MAX_ANSWER_BYTES = 32 * 2 ** 20;
+export const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 
 /**
  * Reads an answer to its end.

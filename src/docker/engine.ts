@@ -5,7 +5,7 @@ import { AppError } from '../errors.js';
 import { isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { CephImage, type CephImageLocation } from './ceph-image.js';
 import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
-import { call, openEngine, request, statusOf } from './engine-call.js';
+import { call, openEngine, refusalOf, request, statusOf } from './engine-call.js';
 import { HttpDockerClient } from './http-client.js';
 import { OwnContainers } from './own-containers.js';
 import { type ImageState, OwnImage, type PackedImage } from './own-image.js';
@@ -88,7 +88,7 @@ class HostEngine extends HttpDockerClient {
         );
         removed.push(nameOf(listed));
       } catch (reason) {
-        const status = statusOf(AppError.from(reason).cause);
+        const status = refusalOf(reason);
         if (status === undefined) throw reason;
         // A removal that the engine refuses does not stop the others.
         if (status !== 404 && status !== 409) failed.push(reason);

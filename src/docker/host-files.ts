@@ -1,54 +1,62 @@
-/** Files of a host, reached through its Docker engine: the plugin itself only sees /var/lib and /run. */
+/**
+ * The one way to the files of users on a host: the plugin itself sees only /var/lib and /run.
+ *
+ * The engine mounts a path into a helper container that never starts, and copies it from there as a tar archive.
+ * So symbolic links lead where they lead on the host, a mount that hangs blocks no thread of the plugin, a pipe or
+ * a device is never opened, and another host's files need its setting CLUSTER_API.
+ */
 import path from 'node:path';
-import { Readable } from 'node:stream';
-import { text as readAll } from 'node:stream/consumers';
-import type { EngineHost } from '../cluster/engines/engines.js';
 import { type Ctx, withDeadline } from '../context.js';
-import { firstEntryOf, readTar, type TarFile, type TarLink, writeDirectory, writeTar } from './tar.js';
-import { AppError } from '../errors.js';
-import type { HttpAnswer } from '../lib/http-call.js';
-import { asObject, asText, parseJson } from '../lib/json.js';
-import { KeyedMutex } from '../lib/keyed-mutex.js';
-import type { EngineClient } from '../cluster/docker-api/engine-client.js';
+import { AppError, hasCode } from '../errors.js';
+import type { DockerClient } from './client.js';
+import { refusalOf } from './engine-call.js';
+import type { HttpDockerClient } from './http-client.js';
+import { changeShared } from './shared-objects.js';
+import { firstEntryOf, readTar, type TarEntry, type TarFile, type TarLink, writeDirectory, writeTar } from './tar.js';
 
 /** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
+
+export interface RegularFile {
+  readonly entry: TarEntry;
+  /** Null if the file is too large. */
+  readonly content: Buffer | null;
+}
 
 /** A name that no directory contains. */
 const NEVER = 'openebs-no-such-file';
 /** Where the helper container has the path. */
 const INSIDE = '/mounted';
 const MAX_ARCHIVE_BYTES = 2 ** 20;
-/** The headers of a directory fit into this. */
+/** The headers of one entry fit into this. */
 const HEADER_BYTES = 2 ** 14;
 const HELPER_MS = 60_000;
 
-/** A path of a host, and where the helper container has it. */
-interface Mounted {
-  readonly host: EngineHost;
-  readonly file: string;
-  readonly inside: string;
+type FileEngine = DockerClient & Pick<HttpDockerClient, 'readArchive' | 'writeArchive'>;
+
+interface Bind {
+  readonly Source: string;
+  readonly Target: string;
+  readonly BindOptions?: { readonly NonRecursive: boolean };
 }
 
-const bind = (Source: string, Target: string) => ({ Type: 'bind', Source, Target });
+/** Mounts a path so that its archive has its own name. */
+const underItsName = (file: string): Bind => ({ Source: file, Target: path.join(INSIDE, path.basename(file)) });
 
 /** Without an image: such a container can be created, but never started. */
-const creationOf = (name: string, Mounts: readonly object[]) => ({
-  method: 'POST',
-  path: `/containers/create?name=${name}`,
-  version: '',
-  body: JSON.stringify({ Cmd: ['true'], HostConfig: { Mounts, NetworkMode: 'none', UsernsMode: 'host' } }),
-});
+function helperWith(binds: readonly Bind[]) {
+  const Mounts = binds.map((bind) => ({ Type: 'bind', ...bind }));
+  return { Cmd: ['true'], HostConfig: { Mounts, NetworkMode: 'none', UsernsMode: 'host' } };
+}
 
-/** Reaches the files of a host through a helper container on its engine. */
+/** A call throws `conflict` if the engine cannot reach the path, and `unavailable` if it does not answer. */
 export class HostFiles {
-  readonly #client: EngineClient;
+  readonly #engine: FileEngine;
   readonly #helper: string;
-  readonly #locks = new KeyedMutex();
 
   /** @param helper name of the container that exists while a file is read or written. It is fixed, so a crash leaves at most one */
-  constructor(client: EngineClient, helper: string) {
-    this.#client = client;
+  constructor(engine: FileEngine, helper: string) {
+    this.#engine = engine;
     this.#helper = helper;
   }
 
@@ -56,125 +64,142 @@ export class HostFiles {
    * Requests a container that mounts the path, and then a name below it that does not exist. The engine creates nothing, and its
    * error says which of the two is wrong, and why.
    */
-  async kindOf(ctx: Ctx, host: EngineHost, file: string): Promise<PathKind> {
-    const mounts = [bind(file, '/one'), bind(path.join(file, NEVER), '/other')];
-    const { status, text } = await this.#client.ask(ctx, host, creationOf('', mounts));
-    if (status !== 400) return 'unknown';
-    const isMissing = text.includes('does not exist');
-    if (!text.includes(NEVER)) return isMissing ? 'missing' : 'unknown';
-    return isMissing ? 'directory' : 'file';
-  }
-
-  /** Whether this host has the directory. */
-  async hasDirectory(ctx: Ctx, directory: string): Promise<boolean> {
-    return (await this.kindOf(ctx, this.#client.own(), directory)) === 'directory';
+  async kindOf(ctx: Ctx, file: string): Promise<PathKind> {
+    const binds = [
+      { Source: file, Target: '/one' },
+      { Source: path.join(file, NEVER), Target: '/other' },
+    ];
+    try {
+      await this.#engine.create(ctx, 'containers', '', helperWith(binds));
+      return 'unknown';
+    } catch (reason) {
+      if (refusalOf(reason) === undefined) throw reason;
+      if (refusalOf(reason) !== 400) return 'unknown';
+      const { message } = AppError.from(reason);
+      const isMissing = message.includes('does not exist');
+      if (!message.includes(NEVER)) return isMissing ? 'missing' : 'unknown';
+      return isMissing ? 'directory' : 'file';
+    }
   }
 
   /**
-   * A small file, or the files below a small directory.
-   * @throws if it is missing; `invalid_argument` if it is too large
+   * A small file, or the files below a small directory, as text.
+   * @throws `invalid_argument` if it is too large
    */
-  async read(ctx: Ctx, file: string, host = this.#client.own()): Promise<readonly TarFile[]> {
-    return readTar(await this.#packWhole(ctx, { host, file, inside: INSIDE }));
+  async read(ctx: Ctx, file: string): Promise<readonly TarFile[]> {
+    return readTar(await this.#packWhole(ctx, { Source: file, Target: INSIDE }));
   }
 
-  /** Adds or replaces entries below a directory of this host. */
+  /** Returns null if the path is missing, or is no regular file. */
+  async readRegularFile(ctx: Ctx, file: string, maxBytes: number): Promise<RegularFile | null> {
+    if (['missing', 'directory'].includes(await this.kindOf(ctx, file))) return null;
+    const archive = await this.#pack(ctx, underItsName(file), maxBytes + HEADER_BYTES);
+    const entry = await firstEntryOf(archive);
+    if (entry?.type !== 'file') return null;
+    if (entry.size > maxBytes) return { entry, content: null };
+    const [found] = await readTar(archive, 'latin1').catch(unreadable(file));
+    return { entry, content: Buffer.from(found?.content ?? '', 'latin1') };
+  }
+
+  /** Returns the owner and the mode of a directory. */
+  async describeDirectory(ctx: Ctx, directory: string): Promise<TarEntry> {
+    const bind = underItsName(directory);
+    // The engine reads ahead, and must not run into a mount that hangs. In a user namespace, Linux can refuse to leave mounts out.
+    const archive = await this.#pack(ctx, { ...bind, BindOptions: { NonRecursive: true } }, HEADER_BYTES).catch(
+      (reason: unknown) => {
+        if (!hasCode(reason, 'conflict')) throw reason;
+        return this.#pack(ctx, bind, HEADER_BYTES);
+      },
+    );
+    const entry = await firstEntryOf(archive);
+    if (entry?.type === 'directory') return entry;
+    throw new AppError('conflict', `cannot read ${directory}: it is no directory`);
+  }
+
+  /** Adds or replaces entries below a directory. */
   write(ctx: Ctx, directory: string, entries: readonly (TarFile | TarLink)[]): Promise<void> {
-    return this.#unpack(ctx, this.#client.own(), directory, writeTar(entries));
+    return this.#unpack(ctx, directory, writeTar(entries));
   }
 
   /**
-   * Copies a small file or directory of this host to the same path of another one, with its owners and modes. Missing parents get
+   * Copies a small file or directory to the same path of another host, with its owners and modes. Missing parents get
    * those of this host too, because they may be all that protects a password.
    */
-  async copy(ctx: Ctx, file: string, to: EngineHost): Promise<void> {
+  async copy(ctx: Ctx, file: string, to: HostFiles): Promise<void> {
     const missing: string[] = [];
-    for (
-      let one = path.dirname(file);
-      (await this.kindOf(ctx, to, one)) === 'missing';
-      one = path.dirname(one)
-    )
+    for (let one = path.dirname(file); (await to.kindOf(ctx, one)) === 'missing'; one = path.dirname(one))
       missing.unshift(one);
-    for (const one of missing) await this.unpack(ctx, one, await this.packEmpty(ctx, one), to);
-    await this.unpack(ctx, file, await this.pack(ctx, file), to);
+    for (const one of missing) await to.unpack(ctx, one, await this.packEmpty(ctx, one));
+    await to.unpack(ctx, file, await this.pack(ctx, file));
   }
 
   /**
-   * Returns a tar archive of a small file or directory of this host.
-   * @throws if it is missing; `invalid_argument` if it is too large
+   * Returns a tar archive of a small file or directory.
+   * @throws `invalid_argument` if it is too large
    */
   pack(ctx: Ctx, file: string): Promise<Buffer> {
-    return this.#packWhole(ctx, this.#mountUnderBaseName(file));
+    return this.#packWhole(ctx, underItsName(file));
   }
 
-  /** Returns a tar archive of a directory of this host, without its content. */
+  /** Returns a tar archive of a directory without its content. */
   async packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return writeDirectory((await firstEntryOf(await this.#pack(ctx, this.#mountUnderBaseName(directory), HEADER_BYTES)))!);
+    return writeDirectory(await this.describeDirectory(ctx, directory));
   }
 
   /** Writes what was packed at this path. */
-  unpack(ctx: Ctx, file: string, archive: Buffer, host = this.#client.own()): Promise<void> {
-    return this.#unpack(ctx, host, path.dirname(file), archive);
+  unpack(ctx: Ctx, file: string, archive: Buffer): Promise<void> {
+    return this.#unpack(ctx, path.dirname(file), archive);
   }
 
-  #mountUnderBaseName(file: string): Mounted {
-    return { host: this.#client.own(), file, inside: path.join(INSIDE, path.basename(file)) };
+  async #packWhole(ctx: Ctx, bind: Bind): Promise<Buffer> {
+    const archive = await this.#pack(ctx, bind, MAX_ARCHIVE_BYTES);
+    if (archive.length > MAX_ARCHIVE_BYTES)
+      throw new AppError('invalid_argument', `cannot read ${bind.Source}: it is larger than 1 MiB`);
+    await readTar(archive).catch(unreadable(bind.Source));
+    return archive;
   }
 
-  async #packWhole(ctx: Ctx, mounted: Mounted): Promise<Buffer> {
-    const archive = await this.#pack(ctx, mounted, MAX_ARCHIVE_BYTES);
-    if (archive.length <= MAX_ARCHIVE_BYTES) return archive;
-    throw new AppError('invalid_argument', `cannot read ${mounted.file}: it is larger than 1 MiB`);
+  #pack(ctx: Ctx, bind: Bind, maxBytes: number): Promise<Buffer> {
+    return this.#whileMounted(ctx, bind, `read ${bind.Source}`, (limited) =>
+      this.#engine.readArchive(limited, this.#helper, bind.Target, maxBytes),
+    );
   }
 
-  /** Returns a tar archive. If that is longer than the limit, it is cut off somewhere after it. */
-  #pack(ctx: Ctx, mounted: Mounted, maxBytes: number): Promise<Buffer> {
-    return this.#whileMounted(ctx, mounted, async (limited, archive) => {
-      const answer = await this.#client.stream(limited, mounted.host, { path: archive, version: '' });
-      if (answer.statusCode !== 200) throw failure(`read ${mounted.file}`, { text: await readAll(answer) });
-      let received = Buffer.alloc(0);
-      for await (const chunk of answer as AsyncIterable<Buffer>) {
-        received = Buffer.concat([received, chunk]);
-        if (received.length > maxBytes) break;
-      }
-      return received;
-    });
+  #unpack(ctx: Ctx, directory: string, archive: Buffer): Promise<void> {
+    return this.#whileMounted(ctx, { Source: directory, Target: INSIDE }, `write to ${directory}`, (limited) =>
+      this.#engine.writeArchive(limited, this.#helper, INSIDE, archive),
+    );
   }
 
-  #unpack(ctx: Ctx, host: EngineHost, directory: string, entries: Buffer): Promise<void> {
-    return this.#whileMounted(ctx, { host, file: directory, inside: INSIDE }, async (limited, archive) => {
-      const request = { method: 'PUT', path: archive, version: '' };
-      const answer = await this.#client.stream(limited, host, request, Readable.from([entries]));
-      const text = await readAll(answer);
-      if (answer.statusCode !== 200) throw failure(`write to ${directory}`, { text });
-    });
-  }
-
-  /** @param action gets the path of the API at which the engine copies the file */
-  #whileMounted<T>(
-    ctx: Ctx,
-    { host, file, inside }: Mounted,
-    action: (ctx: Ctx, archive: string) => Promise<T>,
-  ): Promise<T> {
-    const client = this.#client;
-    const container = `/containers/${this.#helper}`;
-    return this.#locks.run('', ctx.signal, async () => {
+  /** @param what completes "cannot ..." in the error message */
+  #whileMounted<T>(ctx: Ctx, bind: Bind, what: string, action: (ctx: Ctx) => Promise<T>): Promise<T> {
+    const [engine, helper] = [this.#engine, this.#helper];
+    return changeShared(ctx, engine, `container ${helper}`, async () => {
       // The helper is also removed if the caller has gone.
       const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, HELPER_MS);
-      const remove = () => client.ask(lasting, host, { method: 'DELETE', path: container, version: '' });
-      const create = () => client.ask(lasting, host, creationOf(this.#helper, [bind(file, inside)]));
-      let created = await create();
-      if (created.status === 409) created = await remove().then(create);
-      if (created.status !== 201) throw failure(`open ${file}`, created);
+      const create = () => engine.create(lasting, 'containers', helper, helperWith([bind]));
+      const remove = () =>
+        engine.remove(lasting, 'containers', helper).catch((reason: unknown) => {
+          if (refusalOf(reason) === undefined) throw reason;
+        });
       try {
-        return await action(lasting, `${container}/archive?path=${encodeURIComponent(inside)}`);
-      } finally {
-        await remove();
+        await create().catch((reason: unknown) => {
+          if (refusalOf(reason) !== 409) throw reason;
+          return remove().then(create);
+        });
+        return await action(lasting).finally(remove);
+      } catch (cause) {
+        // 404: a prune has removed the helper.
+        const code = [undefined, 404].includes(refusalOf(cause)) ? 'unavailable' : 'conflict';
+        throw new AppError(code, `cannot ${what}: ${AppError.from(cause).message}`, { cause });
       }
     });
   }
 }
 
-function failure(what: string, { text }: Pick<HttpAnswer, 'text'>): AppError {
-  return new AppError('conflict', `cannot ${what}: ${asText(asObject(parseJson(text))['message'])}`);
+/** The engine reports no error for a file that it cannot open, such as one on an NFS share that denies root. It ends the archive there. */
+function unreadable(file: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`, { cause });
+  };
 }

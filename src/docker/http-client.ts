@@ -1,33 +1,16 @@
 /** Sends the requests of `DockerClient` to an engine. */
 import { posix } from 'node:path';
+import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import type { JsonObject } from '../lib/json.js';
+import { type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from './client.js';
 import { runCommand, type ShellCommand } from './container-commands.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
-import {
-  call,
-  openStream,
-  orAbsent,
-  readAnswer,
-  request,
-  type RequestOptions,
-  statusOf,
-} from './engine-call.js';
-import {
-  type Collection,
-  type Endpoint,
-  type Inspection,
-  parseInspection,
-  parseList,
-  type RestartPolicy,
-  statsShape,
-  type Summary,
-  versionShape,
-} from './shapes.js';
+import { call, openStream, orAbsent, readAnswer, readUpTo, refusalOf, request, type RequestOptions, statusOf } from './engine-call.js';
+import { type Collection, type Endpoint, type Inspection, parseInspection, parseList, progressShape, type RestartPolicy, statsShape, type Summary, versionShape } from './shapes.js';
 import { writeTar } from './tar.js';
 
 const PING_TIMEOUT_MS = 1000;
@@ -78,9 +61,7 @@ export class HttpDockerClient extends DockerClient {
   }
 
   list<Of extends Collection>(ctx: Ctx, collection: Of, filters?: Filters): Promise<Summary<Of>[]> {
-    const path =
-      collection === 'containers' || collection === 'images' ? `/${collection}/json` : `/${collection}`;
-    const query = { ...(collection === 'containers' && { all: 1 }), ...(filters && { filters }) };
+    const { path, query } = listRequestOf(collection, filters);
     return call(ctx, `list the ${collection}`, async (signal) =>
       parseList(collection, await request(this.#docker, path, signal, { query })),
     );
@@ -92,14 +73,13 @@ export class HttpDockerClient extends DockerClient {
     key: string,
   ): Promise<Inspection<Of> | null> {
     if (await this.#isUnknownName(ctx, collection, key)) return null;
-    const path =
-      pathOf(collection, key) + (collection === 'networks' || collection === 'volumes' ? '' : '/json');
+    const path = inspectionPathOf(collection, key);
     try {
       return await call(ctx, `inspect ${nounOf(collection)} ${key}`, (signal) =>
         orAbsent(async () => parseInspection(collection, await request(this.#docker, path, signal)), null),
       );
     } catch (reason) {
-      const isAmbiguous = collection === 'networks' && statusOf(AppError.from(reason).cause) === 400;
+      const isAmbiguous = collection === 'networks' && refusalOf(reason) === 400;
       const [first] = isAmbiguous ? await this.networksNamed(ctx, key) : [];
       if (!first) throw reason;
       return this.inspect(ctx, collection, first.id);
@@ -159,13 +139,25 @@ export class HttpDockerClient extends DockerClient {
 
   async writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void> {
     await this.#rejectUnknownName(ctx, 'containers', container);
-    const target = this.#docker.getContainer(container);
-    const write = async (abortSignal: AbortSignal) => {
-      // The archive has only the last part of the path, and the engine unpacks it only into a directory that exists.
-      await target.putArchive(writeTar([{ name: path.slice(1), content: '' }]), { path: '/', abortSignal });
-      await target.putArchive(archive, { path: posix.dirname(path), abortSignal });
-    };
-    await call(ctx, `write ${path} in container ${container}`, write, CHANGE_TIMEOUT_MS);
+    // The archive has only the last part of the path, and the engine unpacks it only into a directory that exists.
+    await this.writeArchive(ctx, container, '/', writeTar([{ name: path.slice(1), content: '' }]));
+    await this.writeArchive(ctx, container, posix.dirname(path), archive);
+  }
+
+  /** Returns a path of a container as a tar archive. If that is longer than the limit, it is cut off somewhere after it. */
+  readArchive(ctx: Ctx, containerId: string, path: string, maxBytes: number): Promise<Buffer> {
+    const archive = `${pathOf('containers', containerId)}/archive`;
+    const read = async (signal: AbortSignal) =>
+      readUpTo(await openStream(this.#docker, archive, signal, { query: { path } }), maxBytes);
+    return call(ctx, `read ${path} in container ${containerId}`, read, CHANGE_TIMEOUT_MS);
+  }
+
+  /** Unpacks a tar archive into a directory that exists. */
+  async writeArchive(ctx: Ctx, containerId: string, path: string, file: Buffer): Promise<void> {
+    const archive = `${pathOf('containers', containerId)}/archive`;
+    const write = (signal: AbortSignal) =>
+      request(this.#docker, archive, signal, { method: 'PUT', query: { path }, file });
+    await call(ctx, `write to ${path} in container ${containerId}`, write, CHANGE_TIMEOUT_MS);
   }
 
   runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null> {
@@ -187,6 +179,31 @@ export class HttpDockerClient extends DockerClient {
     const [, repo = reference, tag = 'latest'] = /^(.*):([^/]*)$/.exec(reference) ?? [];
     const path = `${pathOf('images', imageId)}/tag`;
     return this.#post(ctx, `tag image ${reference}`, path, { query: { repo, tag } });
+  }
+
+  /** Returns what `docker save` writes, as soon as it begins. */
+  saveImage(ctx: Ctx, names: string): Promise<Readable> {
+    const save = (signal: AbortSignal) => openStream(this.#docker, '/images/get', signal, { query: { names } });
+    return call(ctx, 'save the image', save, null);
+  }
+
+  /**
+   * Loads what `saveImage` has returned. Returns the ID of an image that the archive has without a tag.
+   * @throws `conflict` if the engine reports an error after its answer has begun
+   */
+  loadImage(ctx: Ctx, file: Readable): Promise<string | undefined> {
+    const load = async (signal: AbortSignal) => {
+      const options = { method: 'POST', query: { quiet: 1 }, file } as const;
+      const answer = await readAnswer(await openStream(this.#docker, '/images/load', signal, options));
+      let id: string | undefined;
+      for (const line of answer.toString().split('\n')) {
+        const { error, stream } = progressShape.parse(parseJson(line));
+        if (error !== '') throw new AppError('conflict', error);
+        id = /ID: (sha256:[0-9a-f]{64})/.exec(stream)?.[1] ?? id;
+      }
+      return id;
+    };
+    return call(ctx, 'load the image', load, null);
   }
 
   async registerVolume(ctx: Ctx, name: string, { labels, options }: VolumeMetadata): Promise<void> {
@@ -241,6 +258,21 @@ export class HttpDockerClient extends DockerClient {
       });
     await call(ctx, what, post, CHANGE_TIMEOUT_MS);
   }
+}
+
+/** The request for all objects of a collection, also for stopped containers. */
+export function listRequestOf(collection: Collection, filters?: Filters) {
+  const isLong = collection === 'containers' || collection === 'images';
+  const query = {
+    ...(collection === 'containers' && { all: '1' }),
+    ...(filters && { filters: JSON.stringify(filters) }),
+  };
+  return { path: isLong ? `/${collection}/json` : `/${collection}`, query };
+}
+
+export function inspectionPathOf(collection: Collection, key: string): string {
+  const path = pathOf(collection, key);
+  return collection === 'networks' || collection === 'volumes' ? path : `${path}/json`;
 }
 
 function pathOf(collection: Collection, key: string): string {

@@ -231,6 +231,9 @@ export const statsShape = objectOf({
 /** The answer to a request that has created an object. */
 export const createdShape = objectOf({ Id: text });
 
+/** One line of the answer to a request that loads an image. */
+export const progressShape = objectOf({ error: text, stream: text });
+
 /** The answer to GET /version. */
 export const versionShape = objectOf({ Version: text, Arch: text });
 

@@ -1,4 +1,8 @@
-/** Reaches files of the host that config.json does not mount, through the root directory of the process that has started the plugin. */
+/**
+ * Reaches paths of the host that config.json does not mount, through the root directory of the process that has
+ * started the plugin. This is for the plugin's own set-up, which cannot wait for the engine, and for system calls that
+ * the engine does not offer. The content of users' files goes through docker/host-files.ts.
+ */
 import { constants } from 'node:fs';
 import { lstat, open, opendir, readdir, readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';

@@ -9,7 +9,6 @@ import type { BackupReports } from '../../src/services/backups/watch/backup-repo
 import { Notifications } from '../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../src/context.js';
-import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
 import type { ComposeSource } from '../../src/docker/compose-source.js';
 import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
@@ -19,7 +18,10 @@ import type { ProjectView } from '../../src/services/projects/project-requests.j
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../src/cluster/state/records.js';
 import type { DockerClient } from '../../src/docker/client.js';
+import type { RegularFile } from '../../src/docker/host-files.js';
 import { type Collection, parseInspection } from '../../src/docker/shapes.js';
+import type { TarEntry } from '../../src/docker/tar.js';
+import { AppError } from '../../src/errors.js';
 import { stub } from '../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from './snapshot-cluster.js';
@@ -120,7 +122,10 @@ export class BackupCluster extends UndoCluster {
       users: new VolumeUsers(parts),
       engine: this.#projectEngine(node),
       projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
-      jobs: { run: (_ctx, job) => Promise.resolve().then(() => this.#readFiles(job)) },
+      hostFiles: {
+        readRegularFile: (_ctx, file, maxBytes) => Promise.resolve().then(() => this.#readFile(file, maxBytes)),
+        describeDirectory: () => Promise.resolve(stub<TarEntry>({ mode: 0o755, uid: 0, gid: 0 })),
+      },
       maxHoldMs: 30_000,
     });
     this.#making.set(node, making);
@@ -220,17 +225,11 @@ export class BackupCluster extends UndoCluster {
     };
   }
 
-  /** Answers like the program in making/host-files.ts. */
-  #readFiles({ mounts = [], onOutput }: Job) {
-    const sources = mounts.filter(({ target }) => target.includes('file-')).map(({ source }) => source);
-    const lines = sources.map((source, number) => {
-      const text = this.files.get(source);
-      if (text === undefined) throw new MissingSourceError(source);
-      return `${String(number)} 33184 5 6 16877 0 0 ${Buffer.from(text).toString('hex')}\n`;
-    });
-    const denied = sources.findIndex((source) => this.unreadable.has(source));
-    if (denied >= 0) return { code: 13, errors: [`${String(denied)}: Permission denied`] };
-    onOutput?.(Buffer.from(lines.join('')));
-    return { code: 0, errors: [] };
+  #readFile(file: string, maxBytes: number): RegularFile | null {
+    const text = this.files.get(file);
+    if (text === undefined) return null;
+    if (this.unreadable.has(file)) throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`);
+    const entry = stub<TarEntry>({ mode: 0o640, uid: 5, gid: 6 });
+    return { entry, content: Buffer.byteLength(text) > maxBytes ? null : Buffer.from(text) };
   }
 }

@@ -216,7 +216,6 @@ export class ProjectCluster {
               return Reflect.apply(engine[method].bind(engine), undefined, args) as unknown;
             },
         }),
-      architectureOf: () => Promise.resolve('amd64'),
       // The other engine stores images in another way, so their IDs change.
       copyImage: async (caller, { id, node }) => {
         const { Created, RootFS } = (await this[own].engine.inspect(caller, 'images', id))!;

@@ -1,7 +1,6 @@
 /** Sockets for the Docker engines of the cluster: one for each host, and one for all together. Only if CLUSTER_API is on. */
 import { reserveName } from '../../cluster/docker-api/container-names.js';
 import { createContextFollower } from '../../cluster/docker-api/context-follower.js';
-import { EngineClient } from '../../cluster/docker-api/engine-client.js';
 import { HostFiles } from '../../docker/host-files.js';
 import { serveClusterApi } from '../../cluster/docker-api/server.js';
 import { Engines, type EnginesDeps } from '../../cluster/engines/engines.js';
@@ -25,7 +24,7 @@ import { storingNode } from '../../volumes/records/volume.js';
 /** What the sockets for the engines need. */
 export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
   readonly config: Pick<Config, 'dockerSocket'>;
-  readonly engine: Pick<Engine, 'info'>;
+  readonly engine: Engine;
   readonly identity: Pick<NodeIdentity, 'node'>;
   readonly inventory: Inventory;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
@@ -54,7 +53,7 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
   const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
   const onHosts = createContextFollower(ctx, {
-    files: new HostFiles(new EngineClient({ engines, unavailableMs }), 'openebs-contexts'),
+    files: new HostFiles(parts.engine, 'openebs-contexts'),
     list: paths.view(FOLLOWED_FOLDERS),
     sockets: paths.run,
   });

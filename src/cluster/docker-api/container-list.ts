@@ -3,7 +3,7 @@ import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { isOwnContainer } from '../../docker/container-labels.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
-import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
 import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
@@ -71,10 +71,7 @@ async function askForLists(ctx: Ctx, client: EngineClient, { query, version }: A
 
 /** Another host can have the same image under another name, or under none. */
 async function withImageIds(ctx: Ctx, client: EngineClient, images: readonly string[]): Promise<string[]> {
-  const ids = images.map(async (image) => {
-    const request = { path: `/images/${encodeURI(image)}/json`, version: '' };
-    return asText(asObject(parseJson((await client.ask(ctx, client.own(), request)).text))['Id']);
-  });
+  const ids = images.map(async (image) => (await client.inspect(ctx, client.own(), 'images', image))?.Id ?? '');
   return [...images, ...(await Promise.all(ids)).filter((id) => id !== '')];
 }
 
@@ -117,8 +114,7 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Pr
 
 /** In seconds, with the fraction that a list lacks. NaN if there is no such container. */
 async function creationTime(ctx: Ctx, client: EngineClient, { host, name }: ObjectLocation): Promise<number> {
-  const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
-  const created = asText(asObject(parseJson((await client.ask(ctx, host, request)).text))['Created']);
+  const created = (await client.inspect(ctx, host, 'containers', name))?.Created ?? '';
   const [fraction = ''] = /\.\d+/.exec(created) ?? [];
   return Date.parse(created.replace(fraction, '')) / 1000 + Number(fraction);
 }

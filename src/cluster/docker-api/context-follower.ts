@@ -11,7 +11,7 @@ import type { HostFiles } from '../../docker/host-files.js';
 /** What is needed to keep the Docker contexts up to date. */
 export interface ContextFollowerDeps {
   /** All paths are those of this host. */
-  readonly files: Pick<HostFiles, 'hasDirectory' | 'read' | 'write'>;
+  readonly files: Pick<HostFiles, 'kindOf' | 'read' | 'write'>;
   /** The file that lists the folders, as the plugin sees it. */
   readonly list: string;
   /** Directory of the plugin's sockets on the host. */
@@ -39,7 +39,7 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
   const folders = (await unlessMissing(readFile(list, 'utf8')))?.split('\n') ?? [];
   for (const folder of folders.filter((line) => line !== '').map((line) => path.join(line, CONTEXTS))) {
     // This throws while the engine starts. Whoever has removed the folder wants no contexts there.
-    if (!(await files.hasDirectory(ctx, folder))) continue;
+    if ((await files.kindOf(ctx, folder)) !== 'directory') continue;
     try {
       const existing = (await files.read(ctx, folder)).map(({ content }) => content);
       const { remove, write } = planContexts(existing, sockets, hosts);

@@ -152,12 +152,9 @@ async function rejectTaken(
   host: EngineHost,
 ): Promise<void> {
   const others = client.hosts().filter(({ node }) => node !== host.node);
-  const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
-  const { found, missing } = await client.askAll(ctx, request, { hosts: others });
-  for (const answer of found) {
-    const { Id, Name } = asObject(parseJson(answer.text));
-    if (Name === `/${name}`) throw takenError(name, asText(Id), answer.host);
-  }
+  const { found, missing } = await client.inspectAll(ctx, 'containers', name, { hosts: others });
+  const taken = found.find(({ value }) => value.Name === `/${name}`);
+  if (taken) throw takenError(name, taken.value.Id, taken.host);
   for (const one of missing) {
     const container = (await lookup.lastSeen(ctx, one.host)).containers.find(
       (listed) => listed.name === name,

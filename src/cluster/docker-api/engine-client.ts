@@ -1,10 +1,15 @@
-/** Sends this plugin's own requests to the Docker engines of the cluster. */
+/**
+ * Forwards the requests of Docker's clients to the engines of the cluster, and returns their answers as text. It also
+ * asks all hosts at once, without waiting for those that are away. `engineOf` is for the plugin's work on one host.
+ */
 import { type IncomingMessage, request as send } from 'node:http';
-import type { Duplex, Readable } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import type { EngineHost, Engines, EngineHosts } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
-import { EngineAgent, isConnectionReset, openEngine } from '../../docker/engine-call.js';
-import { HttpDockerClient } from '../../docker/http-client.js';
+import type { Filters } from '../../docker/client.js';
+import { EngineAgent, isConnectionReset, MAX_ANSWER_BYTES, openEngine } from '../../docker/engine-call.js';
+import { HttpDockerClient, inspectionPathOf, listRequestOf } from '../../docker/http-client.js';
+import { type Collection, type Inspection, parseInspection, parseList, type Summary } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { type ApiVersions, closestVersion } from '../../docker/engine-api.js';
@@ -43,12 +48,9 @@ export interface HostAnswers {
   readonly missing: readonly { readonly host: EngineHost; readonly reason: string }[];
 }
 
-/** Counts a host whose engine reports an error of its own as missing: that answer does not say that it has nothing. */
-export function withoutErrors({ found, missing }: HostAnswers): HostAnswers {
-  const failed = found
-    .filter(({ status }) => status >= 500)
-    .map(({ host, text }) => ({ host, reason: `the engine of host ${host.name} failed: ${text.trim()}` }));
-  return { found: found.filter(({ status }) => status < 500), missing: [...missing, ...failed] };
+/** What the hosts of the cluster have, and which of them did not answer. */
+export interface HostResults<Value> extends Pick<Answers, 'missing'> {
+  readonly found: readonly { readonly host: EngineHost; readonly value: Value }[];
 }
 
 /** Whom `askAll` asks, and how long it waits. */
@@ -78,8 +80,6 @@ const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
 /** One command consists of several calls. Only the first one waits for a host that does not answer. */
 const SILENT_MS = 5000;
-/** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */
-const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 
 /** Keeps a connection to an engine open between requests. A new one to another host costs both hosts milliseconds of work. */
 class TunnelAgent extends EngineAgent {
@@ -198,16 +198,67 @@ export class EngineClient {
     };
   }
 
+  /**
+   * Inspects what a client means. Unlike for `DockerClient`, the reference can be the beginning of an ID. Returns null
+   * after any error of the engine: one broken container must not fail the command.
+   */
+  async inspect<Of extends Collection>(
+    ctx: Ctx,
+    host: EngineHost,
+    collection: Of,
+    reference: string,
+  ): Promise<Inspection<Of> | null> {
+    const { status, text } = await this.ask(ctx, host, { path: inspectionPathOf(collection, reference), version: '' });
+    return status === 200 ? parseInspection(collection, parseJson(text)) : null;
+  }
+
+  /** Like `inspect`, on all hosts. */
+  async inspectAll<Of extends Collection>(
+    ctx: Ctx,
+    collection: Of,
+    reference: string,
+    asking?: Asking,
+  ): Promise<HostResults<Inspection<Of>>> {
+    const request = { path: inspectionPathOf(collection, reference), version: '' };
+    const { found, missing } = await this.askAll(ctx, request, asking);
+    return {
+      found: found
+        .filter(({ status }) => status === 200)
+        .map(({ host, text }) => ({ host, value: parseInspection(collection, parseJson(text)) })),
+      missing,
+    };
+  }
+
+  /** A host whose engine reports an error of its own counts as missing: that answer does not say that it has nothing. */
+  async listAll<Of extends Collection>(
+    ctx: Ctx,
+    collection: Of,
+    filters?: Filters,
+    asking?: Asking,
+  ): Promise<HostResults<Summary<Of>[]>> {
+    const { path, query } = listRequestOf(collection, filters);
+    const request = { path: `${path}?${new URLSearchParams(query).toString()}`, version: '' };
+    const { found, missing } = await this.askAll(ctx, request, asking);
+    const failed = found
+      .filter(({ status }) => status >= 500)
+      .map(({ host, text }) => ({ host, reason: `the engine of host ${host.name} failed: ${text.trim()}` }));
+    return {
+      found: found
+        .filter(({ status }) => status < 500)
+        .map(({ host, text }) => ({ host, value: parseList(collection, parseJson(text)) })),
+      missing: [...missing, ...failed],
+    };
+  }
+
   /** Returns the answer as soon as it begins. It can still fail. */
   async stream(
     ctx: Ctx,
     host: EngineHost,
     request: EngineRequest,
-    body?: Readable,
   ): Promise<IncomingMessage> {
     const version = await this.versionFor(ctx, host, request.version);
     const options = this.#optionsOf(ctx, host, { ...request, version });
-    return unlessAborted(openHttp(send, options, body ?? request.body), ctx.signal);
+    return unlessAborted(openHttp(send, options, request.body), ctx.signal);
   }
 
   async #send(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<EngineAnswer> {

@@ -7,7 +7,6 @@ import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
-import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { keys } from '../state/keys.js';
 import type { FormerContainer } from '../state/container-records.js';
@@ -16,9 +15,9 @@ import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { type Forecast, NO_FORECAST } from './compose-files.js';
 import { pathsOf, placementLabelsOf, serviceOf, volumesOf } from '../../docker/container-spec.js';
-import { containerShape, type ContainerSpec } from '../../docker/shapes.js';
+import { nameOf } from '../../docker/containers.js';
+import type { Container, ContainerSpec, ContainerSummary } from '../../docker/shapes.js';
 import type { EngineClient } from './engine-client.js';
-import { type Listed, listedIn } from './listed.js';
 import type { ObjectLocation } from './lookup.js';
 
 /** What is needed to remember the hosts of former containers. */
@@ -61,7 +60,6 @@ const TIMEOUT_MS = 2000;
 /** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
 const SHORT_ID = /^[\da-f]{12}$/;
 
-const ALL_CONTAINERS = { path: '/containers/json?all=1', version: '' };
 
 const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
   keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
@@ -82,7 +80,7 @@ export class FormerContainers {
    * @throws if its host does not answer
    */
   async note(ctx: Ctx, { host, name }: ObjectLocation): Promise<ContainerSpec | null> {
-    const container = await this.#inspect(ctx, host, `/containers/${encodeURIComponent(name)}/json`);
+    const container = await this.#deps.client.inspect(ctx, host, 'containers', name);
     if (container === null) return null;
     await this.#remember(ctx, await this.#notesOf(ctx, host, container));
     return specOf(container);
@@ -93,21 +91,21 @@ export class FormerContainers {
    * @throws if the host does not answer
    */
   async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
-    const answer = await this.#deps.client.ask(ctx, host, ALL_CONTAINERS);
-    const stopped = listedIn({ found: [answer] }).filter(({ object }) => object['State'] !== 'running');
+    const listed = await this.#deps.client.engineOf(ctx, host).list(ctx, 'containers');
+    const stopped = listed.filter(({ State }) => State !== 'running');
     const notes: FormerContainer[] = [];
-    for await (const { object } of this.#inspectEach(ctx, stopped.toReversed()))
-      notes.push(...(await this.#notesOf(ctx, host, object)));
+    for await (const container of this.#inspectEach(ctx, host, stopped.toReversed()))
+      notes.push(...(await this.#notesOf(ctx, host, container)));
     await this.#remember(ctx, notes);
   }
 
   /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
-  async #notesOf(ctx: Ctx, host: EngineHost, container: JsonObject): Promise<FormerContainer[]> {
-    const project = await composeProjectOf(container, (id) => this.#inspect(ctx, host, `/images/${id}/json`));
+  async #notesOf(ctx: Ctx, host: EngineHost, container: Container): Promise<FormerContainer[]> {
+    const project = await composeProjectOf(container, (id) => this.#deps.client.inspect(ctx, host, 'images', id));
     const spec = specOf(container);
     const byName: FormerContainer = {
       project: '',
-      name: asText(container['Name']).slice(1),
+      name: nameOf(container),
       wasInProject: project !== '',
       node: host.node,
       hostname: hostnameOf(spec),
@@ -132,16 +130,11 @@ export class FormerContainers {
   }
 
   /** Skips the plugin's own containers, and those that are gone. */
-  async *#inspectEach(ctx: Ctx, listed: readonly Listed[]): AsyncGenerator<Listed> {
-    for (const { host, object } of listed.filter((one) => !isOwnContainer(one.object))) {
-      const container = await this.#inspect(ctx, host, `/containers/${asText(object['Id'])}/json`);
-      if (container) yield { host, object: container };
+  async *#inspectEach(ctx: Ctx, host: EngineHost, listed: readonly ContainerSummary[]): AsyncGenerator<Container> {
+    for (const { Id } of listed.filter((one) => !isOwnContainer(one))) {
+      const container = await this.#deps.client.inspect(ctx, host, 'containers', Id);
+      if (container) yield container;
     }
-  }
-
-  async #inspect(ctx: Ctx, host: EngineHost, path: string): Promise<JsonObject | null> {
-    const { status, text } = await this.#deps.client.ask(ctx, host, { path, version: '' });
-    return status === 200 ? asObject(parseJson(text)) : null;
   }
 
   async #write(ctx: Ctx, key: string, formers: readonly FormerContainer[]): Promise<void> {
@@ -189,13 +182,13 @@ export class FormerContainers {
    * need not be its host name.
    */
   async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
-    const listed = listedIn(await this.#deps.client.askAll(ctx, ALL_CONTAINERS));
-    for await (const { host, object } of this.#inspectEach(ctx, listed)) {
-      if (hostnameOf(specOf(object)) !== hostnameOf(copy)) continue;
-      const notes = await this.#notesOf(ctx, host, object);
-      const former = notes.find(({ project }) => project === successors.project);
-      return former ? this.#asPredecessor(former, successors) : null;
-    }
+    for (const { host, value: listed } of (await this.#deps.client.listAll(ctx, 'containers')).found)
+      for await (const container of this.#inspectEach(ctx, host, listed)) {
+        if (hostnameOf(specOf(container)) !== hostnameOf(copy)) continue;
+        const notes = await this.#notesOf(ctx, host, container);
+        const former = notes.find(({ project }) => project === successors.project);
+        return former ? this.#asPredecessor(former, successors) : null;
+      }
     return null;
   }
 
@@ -225,11 +218,10 @@ export class FormerContainers {
   }
 
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
-    const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
-    const answers = await this.#deps.client.askAll(ctx, request);
+    const answers = await this.#deps.client.inspectAll(ctx, 'containers', name);
     // For a name such as "db", the engine also finds a container whose ID begins like that.
     const taken = answers.found
-      .filter(({ text }) => asObject(parseJson(text))['Name'] === `/${name}`)
+      .filter(({ value }) => value.Name === `/${name}`)
       .map(({ host }) => host.node);
     return found.filter(({ host }) => !taken.includes(host.node));
   }
@@ -260,8 +252,7 @@ export class FormerContainers {
   }
 }
 
-function specOf(container: JsonObject): ContainerSpec {
-  const { Config, HostConfig } = containerShape.parse(container);
+function specOf({ Config, HostConfig }: Container): ContainerSpec {
   return { ...Config, HostConfig };
 }
 
@@ -294,4 +285,4 @@ function withFormer(list: readonly FormerContainer[], former: FormerContainer): 
   return [former, ...list.filter(isOther)].slice(0, PER_RECORD);
 }
 
-const hostnameOf = (spec: ContainerSpec) => asText(spec['Hostname']);
+const hostnameOf = (spec: ContainerSpec) => spec.Hostname ?? '';

@@ -5,16 +5,14 @@
 import type { ServerResponse } from 'node:http';
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
+import { inspectionPathOf } from '../../docker/http-client.js';
 import { builtAt, isSameImage, runsOn } from '../../docker/images.js';
-import { type Image, imageShape } from '../../docker/shapes.js';
+import type { Image } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
-import { asObject, asText, parseJson } from '../../lib/json.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
-import { withFilters } from './filters.js';
-import { architectureOf, type ImageTransfer, copyImage } from './image-copy.js';
-import { listedIn } from './listed.js';
+import { type ImageTransfer, copyImage } from './image-copy.js';
 import type { ApiRequest } from './request.js';
 
 const PROGRESS_MS = 200;
@@ -85,7 +83,7 @@ export class Images {
     const first = sourceAmong(having, to);
     if (first === null) return { name };
     const there = having.find(({ host }) => host.node === to.node);
-    const architecture = await architectureOf(ctx, this.#client, to);
+    const architecture = await this.#client.engineOf(ctx, to).architecture(ctx);
     const usable = having.filter((one) => one === there || runsOn(one.image, architecture));
     const source = sourceAmong(usable, to);
     if (source === null) {
@@ -121,20 +119,16 @@ export class Images {
   /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
   async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
     const own = this.#client.own();
-    const { status } = await this.#client.ask(ctx, own, inspectionOf(image));
+    const { status } = await this.#client.ask(ctx, own, { path: inspectionPathOf('images', image), version: '' });
     if (status !== 404) return own;
     return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
   }
 
   /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
   async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
-    const client = this.#client;
-    const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [there.image.Id] });
-    const used = await client.ask(ctx, there.host, {
-      path: `/containers/json?${users.toString()}`,
-      version: '',
-    });
-    const usedAt = Number(listedIn({ found: [used] })[0]?.object['Created'] ?? 0) * 1000;
+    const engine = this.#client.engineOf(ctx, there.host);
+    const users = await engine.list(ctx, 'containers', { ancestor: [there.image.Id] });
+    const usedAt = Math.max(0, ...users.map(({ Created }) => Created * 1000));
     const taggedAt = Date.parse(there.image.Metadata.LastTagTime) || 0;
     const since = Math.max(createdAt(there), taggedAt, usedAt);
     // A load can be a copy from another host, so it does not justify an image that is known to be older.
@@ -152,35 +146,27 @@ export class Images {
     { host, image }: Source,
     { actions, name, since }: EventSearch,
   ): Promise<number> {
+    const engine = this.#client.engineOf(ctx, host);
     // An engine would wait for a time that its own clock has not reached.
-    const info = await this.#client.ask(ctx, host, { path: '/info', version: '' });
-    const until = Date.parse(asText(asObject(parseJson(info.text))['SystemTime']));
-    if (Number.isNaN(until) || since > until) return 0;
-    const period = new URLSearchParams({
-      since: (since / 1000).toFixed(3),
-      until: (until / 1000).toFixed(3),
+    const { nowMs } = await engine.info(ctx);
+    if (Number.isNaN(nowMs) || since > nowMs) return 0;
+    const filters = { type: ['image'], event: actions };
+    const events = await engine.pastEvents(ctx, { sinceMs: since, untilMs: nowMs, filters });
+    const ofImage = events.filter(({ action, actorId, attributes }) => {
+      const named = action === 'pull' ? actorId : (attributes['name'] ?? '');
+      const isOfImage = normalize(named) === normalize(name) || (action === 'load' && actorId === image.Id);
+      return isOfImage && actions.includes(action);
     });
-    const query = withFilters(period, { type: ['image'], event: actions });
-    const { text } = await this.#client.ask(ctx, host, { path: `/events?${query.toString()}`, version: '' });
-    const times = text.split('\n').map((line) => {
-      const { Action, Actor, timeNano } = asObject(parseJson(line));
-      const { Attributes, ID } = asObject(Actor);
-      const named = asText(Action === 'pull' ? ID : asObject(Attributes)['name']);
-      const isOfImage = normalize(named) === normalize(name) || (Action === 'load' && ID === image['Id']);
-      return isOfImage && actions.includes(asText(Action)) ? Number(timeNano) : 0;
-    });
-    return Math.max(...times);
+    return Math.max(0, ...ofImage.map(({ timeNano }) => Number(timeNano)));
   }
 
-  async #hostsWith(ctx: Ctx, image: string, to: EngineHost): Promise<readonly Source[]> {
-    const request = inspectionOf(image);
-    const { found: prompt } = await this.#client.askAll(ctx, request);
+  async #hostsWith(ctx: Ctx, name: string, to: EngineHost): Promise<readonly Source[]> {
+    const { found, missing } = await this.#client.inspectAll(ctx, 'images', name);
+    const prompt = found.map(({ host, value }) => ({ host, image: value }));
     // A host that is only slow may have the image, and a copy would replace it.
-    const isSlow = !prompt.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
-    const found = isSlow ? [...prompt, await this.#client.ask(ctx, to, request)] : prompt;
-    return found
-      .filter(({ status }) => status === 200)
-      .map(({ host, text }) => ({ host, image: imageShape.parse(parseJson(text)) }));
+    const isSlow = missing.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
+    const image = isSlow ? await this.#client.inspect(ctx, to, 'images', name) : null;
+    return image ? [...prompt, { host: to, image }] : prompt;
   }
 
   /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
@@ -220,8 +206,7 @@ export class Images {
 
   async #copyWithProgress(copy: ImageTransfer, write: (line: object) => void): Promise<void> {
     const { image: id, from, to } = copy;
-    const { text } = await this.#client.ask(this.#ctx, from, inspectionOf(id));
-    const total = Number(asObject(parseJson(text))['Size'] ?? 0);
+    const total = (await this.#client.inspect(this.#ctx, from, 'images', id))?.Size ?? 0;
     write({ status: `Copying from host ${from.name} to host ${to.name}`, id });
     let current = 0;
     let shownAt = 0;
@@ -283,8 +268,6 @@ function otherArchitecture(name: string, { source, to }: Way, architecture: stri
     `pull or build it there, with "docker --context ${to.name}"`
   );
 }
-
-const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });
 
 const keyOf = ({ image, to }: ImageTransfer) => `${image} ${to.node}`;
 

@@ -21,7 +21,7 @@ const FILE_CHECK_TIMEOUT_MS = 10_000;
 /** What is needed to find out which hosts have what a container uses. */
 export interface NeedsDeps {
   readonly client: EngineClient;
-  readonly files: Pick<HostFiles, 'kindOf' | 'read'>;
+  readonly filesOf: (host: EngineHost) => Pick<HostFiles, 'kindOf' | 'read'>;
   readonly lookup: Lookup;
   readonly projects: ProjectLocator;
   /** The node that stores the data of one of our volumes; null: there is no such volume. */
@@ -89,9 +89,9 @@ export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly Conta
 }
 
 /** The available hosts that have a path which this host lacks. */
-async function hostsInstead(ctx: Ctx, { client, files }: NeedsDeps, path: string): Promise<EngineHost[]> {
+async function hostsInstead(ctx: Ctx, { client, filesOf }: NeedsDeps, path: string): Promise<EngineHost[]> {
   const others = client.hosts().filter((host) => host.peer !== null && !client.isUnavailable(host));
-  if (others.length === 0 || (await files.kindOf(ctx, client.own(), path)) !== 'missing') return [];
+  if (others.length === 0 || (await filesOf(client.own()).kindOf(ctx, path)) !== 'missing') return [];
   const having = others.map(async (host) => {
     const kind = await files.kindOf(withDeadline(ctx, FILE_CHECK_TIMEOUT_MS), host, path).catch(() => {
       if (client.isUnavailable(host)) return 'unknown';
@@ -118,16 +118,16 @@ interface Destination {
  */
 export async function rejectMissingPaths(
   ctx: Ctx,
-  { client, files }: NeedsDeps,
+  { client, filesOf }: NeedsDeps,
   { host, why }: Destination,
   specs: readonly ContainerSpec[],
 ): Promise<void> {
   const own = client.own();
   if (host.peer === null) return;
   for (const path of new Set(specs.flatMap(pathsOf).filter((one) => one.startsWith('/')))) {
-    const here = await files.kindOf(ctx, own, path);
+    const here = await filesOf(own).kindOf(ctx, path);
     if (here !== 'file' && here !== 'directory') continue;
-    const there = await files.kindOf(ctx, host, path);
+    const there = await filesOf(host).kindOf(ctx, path);
     // A directory in place of a file is what an engine leaves after such a mount.
     if (there !== 'missing' && !(here === 'file' && there === 'directory')) continue;
     const inProject = specs.some((spec) => projectOf(spec) !== '');

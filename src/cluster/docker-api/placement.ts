@@ -6,7 +6,6 @@
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { asObject, parseJson } from '../../lib/json.js';
 import type { Placement } from '../../lib/placement.js';
 import type { ResourceNeeds } from '../scheduler/scheduler.js';
 import type { ContainerRanking } from '../scheduler/scheduler.js';
@@ -71,7 +70,7 @@ export async function chooseContainerHost(
  * @throws if one of its services cannot run there
  */
 async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Need> {
-  const { files, projects } = deps;
+  const { client, filesOf, projects } = deps;
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
   const host = projects.isBeginning(project) ? null : await projects.find(ctx, project);
@@ -81,7 +80,7 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   // Compose stops at the first error, and does not start the containers that it has replaced until then.
   if (host.peer !== null && isByCompose && !isOneOff(spec))
     await projects.checkOnce(project, async () => {
-      const forecast = await forecastFor(ctx, files, spec);
+      const forecast = await forecastFor(ctx, filesOf(client.own()), spec);
       await choose(ctx, deps, { name, project, specs: [spec], forecast }, need);
     });
   return need;
@@ -93,13 +92,13 @@ async function beginProject(
   deps: PlacementDeps,
   { isByCompose, name, spec }: NewContainer,
 ): Promise<EngineHost> {
-  const { client, files, projects } = deps;
+  const { client, filesOf, projects } = deps;
   const project = projectOf(spec);
   const { host } = await projects.chooseOnce(project, spec, async (specs) => {
     // Another container may have been created since.
     if (await projects.find(ctx, project)) return explainHost(ctx, deps, name, spec);
     const hasChoice = isByCompose && client.hosts().length > 1;
-    const forecast = hasChoice ? await forecastFor(ctx, files, spec) : NO_FORECAST;
+    const forecast = hasChoice ? await forecastFor(ctx, filesOf(client.own()), spec) : NO_FORECAST;
     const choice = await choose(ctx, deps, { name, project, specs, forecast }, null).catch(
       async (reason: unknown) => {
         await projects.discard(ctx, project);
@@ -357,12 +356,11 @@ async function chooseByLabels(
 }
 
 async function usedPorts(ctx: Ctx, client: EngineClient) {
-  const { found } = await client.askAll(ctx, { path: '/containers/json', version: '' });
+  const { found } = await client.listAll(ctx, 'containers', { status: ['running', 'paused', 'restarting'] });
   return new Map(
-    found.map(({ host, text }) => {
-      const containers = parseJson(text);
-      const ports = (Array.isArray(containers) ? containers : []).flatMap((one) => asObject(one)['Ports']);
-      const used = ports.map((port) => Number(asObject(port)['PublicPort'])).filter((port) => port > 0);
+    found.map(({ host, value: containers }) => {
+      const ports = containers.flatMap(({ Ports }) => Ports);
+      const used = ports.map(({ PublicPort }) => PublicPort).filter((port) => port > 0);
       return [host.node, used] as const;
     }),
   );

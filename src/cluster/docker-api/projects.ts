@@ -2,14 +2,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
+import type { Filters } from '../../docker/client.js';
 import { PROJECT_LABEL } from '../../docker/containers.js';
-import type { ContainerSpec } from '../../docker/shapes.js';
+import { type ContainerSpec, createdShape, type Network, networkShape, type TextMap, type Volume, volumeShape, volumeSpecShape } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
-import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { asText, parseJson } from '../../lib/json.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { HostChoice } from './choice.js';
-import { type HostAnswers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
+import type { HostAnswers, EngineClient } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
@@ -99,8 +100,8 @@ export class ProjectLocator {
     // They can move while a host is waited for.
     const newBefore = this.#newOf(project).map(({ id }) => id);
     const [volumes, networks] = await Promise.all([
-      this.#list(ctx, '/volumes', { label, driver: ['local'] }, waitsIfBusy),
-      this.#list(ctx, '/networks', { label }, waitsIfBusy),
+      this.#list(ctx, 'volumes', { label, driver: ['local'] }, waitsIfBusy),
+      this.#list(ctx, 'networks', { label }, waitsIfBusy),
     ]);
     const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
     if (reportedVolumes) return reportedVolumes;
@@ -167,11 +168,11 @@ export class ProjectLocator {
     if (choosing?.specs.size === 0) this.#choices.delete(project);
   }
 
-  async #list(ctx: Ctx, path: string, filters: object, waitsIfBusy: boolean) {
-    const query = `filters=${encodeURIComponent(JSON.stringify(filters))}`;
-    const request = { path: `${path}?${query}`, version: '' };
-    const { found, missing } = withoutErrors(await this.#client.askAll(ctx, request, { waitsIfBusy }));
-    const hosts = found.map((answer) => ({ host: answer.host, ids: idsIn(answer) }));
+  async #list(ctx: Ctx, collection: 'networks' | 'volumes', filters: Filters, waitsIfBusy: boolean) {
+    const { found, missing } = await this.#client.listAll(ctx, collection, filters, { waitsIfBusy });
+    // A volume has only its name.
+    const idOf = (one: Network | Volume) => asText(one['Id'] ?? one.Name);
+    const hosts = found.map(({ host, value }) => ({ host, ids: value.map(idOf) }));
     return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
   }
 
@@ -181,15 +182,15 @@ export class ProjectLocator {
     { collection, body }: Pick<NewObject, 'collection' | 'body'>,
     answer: HttpAnswer,
   ): void {
-    const { Driver, Id, Labels, Name, Options } = asObject(parseJson(answer.text));
+    const { Driver, Labels, Name, Options } = volumeShape.parse(parseJson(answer.text));
     // The engine also answers with a volume that existed before. Volumes of other drivers are on all hosts.
-    const isVolume = Driver === 'local' && asObject(Labels)[PROJECT_LABEL] === project;
+    const isVolume = Driver === 'local' && Labels[PROJECT_LABEL] === project;
     if (answer.status !== 201) return;
-    const name = asText(Name ?? asObject(parseJson(body))['Name']);
-    const id = asText(Id ?? Name);
+    const name = Name || networkShape.parse(parseJson(body)).Name;
+    const id = createdShape.parse(parseJson(answer.text)).Id || Name;
     // An earlier volume with this name may have had other options.
     const others = this.#newOf(project).filter((one) => one.id !== id);
-    const staysHere = collection === 'volumes' && (!isVolume || !worksOnAnyHost(asObject(Options)));
+    const staysHere = collection === 'volumes' && (!isVolume || !worksOnAnyHost(Options));
     this.#new.set(
       project,
       staysHere ? others : [...others, { collection, id, name, body, at: performance.now() }],
@@ -250,12 +251,12 @@ export class ProjectLocator {
     const remove = () => this.#client.ask(ctx, own, { ...request, method: 'DELETE' });
     if (collection === 'networks') return (await remove()).status !== 404;
     const { status, text } = await this.#client.ask(ctx, own, request);
-    const { Driver, Mountpoint, Options } = asObject(parseJson(text));
+    const { Driver, Mountpoint, Options } = volumeShape.parse(parseJson(text));
     // A volume of another driver may have the name by now.
     if (status === 404 || (status === 200 && Driver !== 'local')) return false;
     // The user may have replaced it with a volume whose data is elsewhere. The directory of such a volume is empty.
-    const isSame = isDeepStrictEqual(asObject(Options), asObject(asObject(parseJson(body))['DriverOpts']));
-    const isEmpty = () => unlessAborted(this.#isEmpty(asText(Mountpoint)), ctx.signal).catch(() => false);
+    const isSame = isDeepStrictEqual(Options, volumeSpecShape.parse(parseJson(body)).DriverOpts ?? {});
+    const isEmpty = () => unlessAborted(this.#isEmpty(Mountpoint), ctx.signal).catch(() => false);
     if (status === 200 && isSame && (await isEmpty()) && (await remove()).status === 204) return true;
     throw new AppError(
       'conflict',
@@ -269,8 +270,8 @@ export class ProjectLocator {
  * Whether a local volume with these options is a plain directory, memory, or a share of a server (`:/path`, `//server/share`). Any other
  * device is a directory or a disk of this host.
  */
-function worksOnAnyHost(options: JsonObject): boolean {
-  const [device, flags] = [asText(options['device']), asText(options['o'])];
+function worksOnAnyHost(options: TextMap): boolean {
+  const { device = '', o: flags = '' } = options;
   // The kernel ignores the type of a bind mount.
   if (/(^|,)r?bind(,|$)/.test(flags)) return false;
   if (device === '' || options['type'] === 'tmpfs') return true;
@@ -290,13 +291,4 @@ function chooseOne(project: string, having: Having): EngineHost | null {
     `project ${project} exists on the hosts ${hosts.map(({ name }) => name).join(', ')}: choose one, with "docker --context HOST compose". ` +
       'Without --context, it is this host',
   );
-}
-
-function idsIn({ text }: EngineAnswer): string[] {
-  const answer = parseJson(text);
-  const list = Array.isArray(answer) ? (answer as unknown[]) : asObject(answer)['Volumes'];
-  return (Array.isArray(list) ? list : []).map((one) => {
-    const { Id, Name } = asObject(one);
-    return asText(Id ?? Name);
-  });
 }

@@ -11,6 +11,7 @@ import { type AnswerDeps, type Answerer, answerers, answerRequest } from './answ
 import { EngineClient, type EngineClientDeps } from './engine-client.js';
 import { FormerContainers, type FormerDeps } from './former-containers.js';
 import { HostFiles } from '../../docker/host-files.js';
+import type { EngineHost } from '../engines/engines.js';
 import { Images } from './images.js';
 import { Lookup, type ObjectLocation } from './lookup.js';
 import { nameLostHost } from './lost-host.js';
@@ -57,7 +58,7 @@ export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
     client,
     lookup,
     projects,
-    files: new HostFiles(client, 'openebs-compose-files'),
+    filesOf: (host: EngineHost) => new HostFiles(client.engineOf(ctx, host), 'openebs-compose-files'),
     formers: new FormerContainers({ client, state, storedOn }),
     images: new Images(ctx, client),
   };

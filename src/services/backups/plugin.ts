@@ -2,6 +2,7 @@ import path from 'node:path';
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
+import { HostFiles } from '../../docker/host-files.js';
 import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
@@ -78,7 +79,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       operations,
       paths,
       pools,
-      jobs,
+      hostFiles: new HostFiles(core.engine, 'openebs-backup-files'),
       engine: core.engine,
       restic,
       repositories,

@@ -1,10 +1,17 @@
-/** Docker passes the suite of the fake engine. */
-import { afterAll, beforeAll } from 'vitest';
+/** Docker passes the suite of the fake engine, and serves the requests for which there is no fake. */
+import { createConnection } from 'node:net';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { EngineClient } from '../../../src/cluster/docker-api/engine-client.js';
+import { copyImage } from '../../../src/cluster/docker-api/image-copy.js';
+import type { EngineHost } from '../../../src/cluster/engines/engines.js';
 import { openEngine } from '../../../src/docker/engine-call.js';
+import { HostFiles } from '../../../src/docker/host-files.js';
 import { HttpDockerClient } from '../../../src/docker/http-client.js';
+import { readTar, writeTar } from '../../../src/docker/tar.js';
 import { describeEngine } from '../../contract/engine-contract.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
+import { stub } from '../../support/stub.js';
 
 let host: LabHost;
 
@@ -18,3 +25,76 @@ describeEngine('of Docker', ctx, () => ({
   engine: new HttpDockerClient(openEngine(host.socket)),
   image: 'lab:latest',
 }));
+
+describe('the files of a host', () => {
+  const filesOfHost = () => new HostFiles(new HttpDockerClient(openEngine(host.socket)), 'helper');
+  const DIRECTORY = '/srv/files';
+
+  beforeAll(async () => {
+    await host.shellOk(
+      `set -e; mkdir -p ${DIRECTORY}/sub; cd ${DIRECTORY}; printf 'a\\377' >file; : >empty; chown 5:6 file; chmod 640 file
+      ln -s ${DIRECTORY}/file link; mkfifo pipe; head -c 3000000 /dev/zero >large; chown 7:8 sub; chmod 750 sub
+      echo text >sub/one`,
+    );
+  });
+
+  afterEach(async () => {
+    expect(await host.ok('ps', '-aq', '-f', 'name=helper')).toBe('');
+  });
+
+  it('tells files, directories and missing paths apart', async () => {
+    const kinds = ['file', 'sub', 'none'].map((name) => filesOfHost().kindOf(ctx, `${DIRECTORY}/${name}`));
+    expect(await Promise.all(kinds)).toEqual(['file', 'directory', 'missing']);
+  });
+
+  it('reads the bytes and the owner of a regular file, also through an absolute link', async () => {
+    const read = (name: string) => filesOfHost().readRegularFile(ctx, `${DIRECTORY}/${name}`, 2);
+    for (const name of ['file', 'link']) {
+      const found = await read(name);
+      expect(found).toMatchObject({ entry: { uid: 5, gid: 6 }, content: Buffer.from([0x61, 0xff]) });
+      expect(found!.entry.mode & 0o777).toBe(0o640);
+    }
+    expect(await read('empty')).toMatchObject({ content: Buffer.alloc(0) });
+    expect(await read('large')).toMatchObject({ content: null });
+    for (const name of ['pipe', 'sub', 'none']) expect(await read(name), name).toBeNull();
+  });
+
+  it('describes a directory with large files, or with mounts below it', async () => {
+    for (const directory of [DIRECTORY, '/srv', '/run', '/'])
+      expect(await filesOfHost().describeDirectory(ctx, directory), directory).toMatchObject({ uid: 0 });
+  });
+
+  it('packs a directory with and without its content, and unpacks it with its owner', async () => {
+    const [files, sub] = [filesOfHost(), `${DIRECTORY}/sub`];
+    const [empty, one] = [await files.packEmpty(ctx, sub), await files.pack(ctx, `${sub}/one`)];
+    await host.shellOk(`rm -r ${sub}`);
+    await files.unpack(ctx, sub, empty);
+    await files.unpack(ctx, `${sub}/one`, one);
+    await files.write(ctx, sub, [{ name: 'two', content: 'more' }]);
+    expect(await host.shellOk(`stat -c '%a %u %g' ${sub}`)).toContain('750 7 8');
+    expect((await files.read(ctx, sub)).map(({ content }) => content)).toEqual(['text\n', 'more']);
+    await expect(files.pack(ctx, DIRECTORY)).rejects.toMatchObject({ code: 'invalid_argument' });
+    await expect(files.pack(ctx, `${DIRECTORY}/none`)).rejects.toMatchObject({ code: 'conflict' });
+  });
+
+  it('replaces the helper that a crash has left', async () => {
+    await host.ok('create', '--name', 'helper', 'lab');
+    expect(await filesOfHost().read(ctx, `${DIRECTORY}/empty`)).toHaveLength(1);
+  });
+});
+
+it('copies an image and a file of a container through a connection that stays open', async () => {
+  const connect = () => Promise.resolve(createConnection(host.socket));
+  const one = stub<EngineHost>({ node: 'one', name: 'one', peer: null });
+  const client = new EngineClient({ engines: { hosts: () => [one], open: connect }, unavailableMs: () => 0 });
+  const engine = client.engineOf(ctx, one);
+  const { Id } = (await engine.inspect(ctx, 'images', 'lab'))!;
+  const copy = (image: string) => copyImage(ctx, client, { image, from: one, to: one }, () => undefined);
+  await expect(copy('missing')).rejects.toMatchObject({ code: 'conflict' });
+  expect(await copy(Id)).toBe(Id);
+  const container = await host.ok('create', 'lab');
+  await engine.writeFile(ctx, container, '/new/secret', writeTar([{ name: 'secret', content: 'password' }]));
+  const archive = await engine.readFile(ctx, container, '/new/secret');
+  expect(await readTar(archive!)).toEqual([{ name: 'secret', content: 'password' }]);
+  expect(await engine.readFile(ctx, container, '/none')).toBeNull();
+});

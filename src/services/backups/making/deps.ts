@@ -1,5 +1,4 @@
 /** What the files that make backups work with. */
-import type { Jobs } from '../../../dataplane/jobs/jobs.js';
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { VolumeUsers } from '../../../operations/volume-users.js';
@@ -8,6 +7,7 @@ import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
 import type { State } from '../../../cluster/state/state.js';
 import type { DockerClient } from '../../../docker/client.js';
+import type { HostFiles } from '../../../docker/host-files.js';
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import type { Integrity } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -35,7 +35,7 @@ export interface MakingDeps extends Pick<
   readonly users: Pick<VolumeUsers, 'stop' | 'start'>;
   readonly engine: DockerClient;
   readonly projects: Pick<ProjectRequests, 'describe'>;
-  readonly jobs: Jobs;
+  readonly hostFiles: Pick<HostFiles, 'describeDirectory' | 'readRegularFile'>;
   /** For how long a scheduled backup may hold writers. */
   readonly maxHoldMs: number;
 }

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { boundPathsOf } from '../../../docker/container-spec.js';
+import type { TarEntry } from '../../../docker/tar.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
@@ -19,7 +20,6 @@ import { observeProject } from '../../projects/observation.js';
 import type { ProjectDescription } from '../format.js';
 import { referencesOf } from '../../projects/compose-references.js';
 import type { MakingDeps } from './deps.js';
-import { readHostFiles } from './host-files.js';
 
 /** A project on one host. */
 export interface FoundProject {
@@ -148,6 +148,7 @@ class FileReader {
   readonly notes: string[] = [];
   readonly tried = new Set<string>();
   readonly #deps: MakingDeps;
+  readonly #directories = new Map<string, TarEntry>();
   #leftBytes = MAX_BYTES;
 
   constructor(deps: MakingDeps) {
@@ -178,8 +179,20 @@ class FileReader {
   async #read(ctx: Ctx, paths: readonly string[]): Promise<readonly SavedFile[]> {
     const fresh = [...new Set(paths)].filter((file) => !this.tried.has(file));
     for (const file of fresh) this.tried.add(file);
-    const { files, tooLarge } = await readHostFiles(ctx, this.#deps.jobs, fresh, this.#leftBytes);
-    for (const { copy } of files) this.#leftBytes -= Buffer.byteLength(copy?.base64 ?? '', 'base64');
+    const files: SavedFile[] = [];
+    const tooLarge: string[] = [];
+    for (const file of fresh) {
+      const found = await this.#deps.hostFiles.readRegularFile(ctx, file, this.#leftBytes);
+      if (found === null) continue;
+      if (found.content === null) {
+        tooLarge.push(file);
+        continue;
+      }
+      this.#leftBytes -= found.content.length;
+      const directory = await this.#rightsOfDirectory(ctx, path.dirname(file));
+      const copy = { ...rightsOf(found.entry), base64: found.content.toString('base64'), directory };
+      files.push({ path: file, realPath: file, copy });
+    }
     this.files.push(...files);
     this.notes.push(
       ...tooLarge.map((file) => `not kept: ${file}, because the files of a project may have 2 MiB together`),
@@ -189,4 +202,14 @@ class FileReader {
     );
     return files;
   }
+
+  async #rightsOfDirectory(ctx: Ctx, directory: string) {
+    const entry = this.#directories.get(directory) ?? (await this.#deps.hostFiles.describeDirectory(ctx, directory));
+    this.#directories.set(directory, entry);
+    return rightsOf(entry);
+  }
+}
+
+function rightsOf({ mode, uid, gid }: TarEntry) {
+  return { mode: mode & 0o777, uid, gid };
 }

@@ -9,8 +9,6 @@ export interface ProjectHosts {
   /** Asks all hosts for containers of a project. */
   search(ctx: Ctx, project: string): Promise<ProjectSearch>;
   engineOf(node: string): DockerClient;
-  /** Returns a word such as `amd64`. */
-  architectureOf(ctx: Ctx, node: string): Promise<string>;
   /** Copies an image of this host without its tags, and returns its ID on the other host. */
   copyImage(ctx: Ctx, copy: ImageCopy): Promise<string>;
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind>;

@@ -47,7 +47,7 @@ export async function surveyHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, no
     host: deps.records.nodeName(node),
   };
   findings.push(...(await surveyContainers(ctx, subject)), ...surveyReferences(subject));
-  const architecture = await deps.hosts.architectureOf(ctx, node);
+  const architecture = await deps.hosts.engineOf(node).architecture(ctx);
   for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await surveyImage(ctx, subject, image, architecture)));
   for (const network of bundle.networks) findings.push(...(await surveyNetwork(ctx, subject, network)));

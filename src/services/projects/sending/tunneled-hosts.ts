@@ -6,7 +6,7 @@ import type { PathKind } from '../../../docker/host-files.js';
 import type { ImageCopy, ProjectHosts, ProjectSearch } from './project-hosts.js';
 import type { EngineClient } from '../../../cluster/docker-api/engine-client.js';
 import { HostFiles } from '../../../docker/host-files.js';
-import { architectureOf, copyImage } from '../../../cluster/docker-api/image-copy.js';
+import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../docker/tar.js';
@@ -15,13 +15,13 @@ import type { TarFile } from '../../../docker/tar.js';
 export class TunneledProjectHosts implements ProjectHosts {
   readonly #ctx: Ctx;
   readonly #client: EngineClient;
-  readonly #files: HostFiles;
+  readonly #helper: string;
 
   constructor(ctx: Ctx, client: EngineClient, node: string) {
     this.#ctx = ctx;
     this.#client = client;
     // Several hosts can use the files of one host at the same time.
-    this.#files = new HostFiles(client, `openebs-files-${node.replaceAll(/[^\w.-]/g, '-')}`);
+    this.#helper = `openebs-files-${node.replaceAll(/[^\w.-]/g, '-')}`;
   }
 
   async search(ctx: Ctx, project: string): Promise<ProjectSearch> {
@@ -35,41 +35,37 @@ export class TunneledProjectHosts implements ProjectHosts {
     return this.#client.engineOf(this.#ctx, this.#hostOf(node));
   }
 
-  architectureOf(ctx: Ctx, node: string): Promise<string> {
-    return architectureOf(ctx, this.#client, this.#hostOf(node)).catch(asUnavailable);
-  }
-
   copyImage(ctx: Ctx, { id, node, onBytes }: ImageCopy): Promise<string> {
     const copy = { image: id, from: this.#client.own(), to: this.#hostOf(node) };
     return copyImage(ctx, this.#client, copy, onBytes);
   }
 
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind> {
-    return this.#files.kindOf(ctx, this.#hostOf(node), path).catch(asUnavailable);
+    return this.#filesOf(this.#hostOf(node)).kindOf(ctx, path);
   }
 
   read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null> {
-    return this.#files
-      .read(ctx, path, this.#hostOf(node))
-      .catch((reason: unknown) => (hasCode(reason, 'invalid_argument') ? null : asUnavailable(reason)));
+    return this.#filesOf(this.#hostOf(node)).read(ctx, path).catch(nullIfTooLarge);
   }
 
   copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
-    return this.#files.copy(ctx, path, this.#hostOf(node)).catch(asUnavailable);
+    return this.#filesOf().copy(ctx, path, this.#filesOf(this.#hostOf(node)));
   }
 
   pack(ctx: Ctx, path: string): Promise<Buffer | null> {
-    return this.#files
-      .pack(ctx, path)
-      .catch((reason: unknown) => (hasCode(reason, 'invalid_argument') ? null : asUnavailable(reason)));
+    return this.#filesOf().pack(ctx, path).catch(nullIfTooLarge);
   }
 
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return this.#files.packEmpty(ctx, directory).catch(asUnavailable);
+    return this.#filesOf().packEmpty(ctx, directory);
   }
 
   unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void> {
-    return this.#files.unpack(ctx, path, archive).catch(asUnavailable);
+    return this.#filesOf().unpack(ctx, path, archive);
+  }
+
+  #filesOf(host = this.#client.own()): HostFiles {
+    return new HostFiles(this.#client.engineOf(this.#ctx, host), this.#helper);
   }
 
   #hostOf(node: string): EngineHost {
@@ -82,7 +78,7 @@ export class TunneledProjectHosts implements ProjectHosts {
   }
 }
 
-/** A connection that breaks gives an error of the system, after which an operation must retry. */
-function asUnavailable(reason: unknown): never {
-  throw AppError.from(reason, 'unavailable');
+function nullIfTooLarge(reason: unknown): null {
+  if (hasCode(reason, 'invalid_argument')) return null;
+  throw reason;
 }

@@ -6,13 +6,14 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { engineEndpoint } from '../../../../src/cli/command-line/docker-globals.js';
 import { createContextFollower } from '../../../../src/cluster/docker-api/context-follower.js';
+import type { PathKind } from '../../../../src/docker/host-files.js';
 import { readTar, type TarFile, type TarLink, writeTar } from '../../../../src/docker/tar.js';
 import { attempt } from '../../../../src/lib/attempt.js';
 import { createLog } from '../../../../src/log.js';
 
 /** As the engine does it: with archives. */
 const files = {
-  hasDirectory: (_ctx: unknown, folder: string) => Promise.resolve(!folder.startsWith('/removed')),
+  kindOf: (_ctx: unknown, folder: string) => Promise.resolve<PathKind>(folder.startsWith('/removed') ? 'missing' : 'directory'),
   read: (_ctx: unknown, folder: string) =>
     readTar(execFileSync('tar', ['-cC', folder, '.'])),
   write(_ctx: unknown, folder: string, entries: readonly (TarFile | TarLink)[]) {

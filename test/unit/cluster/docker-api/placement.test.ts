@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { FormerContainers } from '../../../../src/cluster/docker-api/former-containers.js';
 import { HostFiles } from '../../../../src/docker/host-files.js';
 import { chooseContainerHost, explainHost } from '../../../../src/cluster/docker-api/placement.js';
+import type { EngineHost } from '../../../../src/cluster/engines/engines.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';
 
@@ -26,7 +27,7 @@ const storedOn = (volume: string) => (volume === 'db' ? 'node-three' : null);
 const deps = () => ({
   ...cluster,
   storedOn,
-  files: new HostFiles(cluster.client, 'helper'),
+  filesOf: (host: EngineHost) => new HostFiles(cluster.client.engineOf(cluster.ctx, host), 'helper'),
   formers: new FormerContainers({ ...cluster, storedOn }),
   scheduling: {
     // Prefers the last host.

@@ -52,7 +52,6 @@ let failedCopies: Map<string, FailedCopy>;
 function filesOf(own: string): ProtectionDeps['hosts'] {
   return stub<ProtectionDeps['hosts']>({
     engineOf: (node) => hosts[node]!.engine,
-    architectureOf: () => Promise.resolve('amd64'),
     kindOf: (_ctx, node, path) => Promise.resolve(hosts[node]!.files.has(path) ? 'file' : 'missing'),
     pack: (_ctx, path) => {
       const content = hosts[own]!.files.get(path)!;

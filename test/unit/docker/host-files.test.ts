@@ -1,0 +1,36 @@
+/** The failures of an engine. What it does otherwise is in campaign/undo/engine.test.ts. */
+import { expect, it } from 'vitest';
+import { HostFiles } from '../../../src/docker/host-files.js';
+import { writeTar } from '../../../src/docker/tar.js';
+import { AppError } from '../../../src/errors.js';
+import { MemoryEngine } from '../../fakes/memory-engine.js';
+import { ctx } from '../../fakes/volume-host.js';
+
+const refusal = (statusCode: number) => new AppError('internal', 'refused', { cause: { statusCode } });
+
+function filesWith(readArchive: () => Promise<Buffer>) {
+  const engine = Object.assign(new MemoryEngine(), {
+    create: () => Promise.resolve(),
+    readArchive,
+    writeArchive: () => Promise.resolve(),
+  });
+  return { files: new HostFiles(engine, 'helper'), changes: engine.changes };
+}
+
+it('does not take a file that the engine could not read to its end', async () => {
+  const header = writeTar([{ name: '.env', content: 'PASSWORD=secret' }]).subarray(0, 512);
+  const { files } = filesWith(() => Promise.resolve(header));
+  const error = { code: 'conflict', message: 'cannot read /srv/.env completely: let root on its host read it' };
+  await expect(files.readRegularFile(ctx, '/srv/.env', 100)).rejects.toMatchObject(error);
+  await expect(files.pack(ctx, '/srv/.env')).rejects.toMatchObject(error);
+});
+
+it.each([
+  ['conflict', 'refuses', refusal(500)],
+  ['unavailable', 'has lost the helper in a prune', refusal(404)],
+  ['unavailable', 'does not answer in time', new AppError('canceled', 'too late')],
+])('throws %s and removes the helper if the engine %s', async (code, _what, reason) => {
+  const { files, changes } = filesWith(() => Promise.reject(reason));
+  await expect(files.pack(ctx, '/srv/.env')).rejects.toMatchObject({ code });
+  expect(changes).toEqual(['remove helper']);
+});
