@@ -23,6 +23,8 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
+  /** Where the engine says that it keeps a local volume. */
+  mountpointOf = directoryOf;
   /** Returns the names of the plugin's volumes. */
   pluginVolumes: () => string[] = () => [];
   /** What Docker has learned about the plugin's volumes. */
@@ -42,7 +44,7 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
       ...volume,
       Name,
       Driver: 'local',
-      Mountpoint: directoryOf(Name),
+      Mountpoint: this.mountpointOf(Name),
     }));
     const others = this.pluginVolumes()
       .filter((name) => !this.volumes.has(name))

@@ -2,11 +2,12 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import { CONTEXTS, planContexts } from './docker-contexts.js';
+import { CONTEXTS, isKnownContext, planContexts } from './docker-contexts.js';
 import { unlessMissing } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import type { HostFiles } from '../../docker/host-files.js';
+import { AppError } from '../../errors.js';
 
 /** What is needed to keep the Docker contexts up to date. */
 export interface ContextFollowerDeps {
@@ -41,8 +42,13 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
     // This throws while the engine starts. Whoever has removed the folder wants no contexts there.
     if ((await files.kindOf(ctx, folder)) !== 'directory') continue;
     try {
-      const existing = (await files.read(ctx, folder)).map(({ content }) => content);
-      const { remove, write } = planContexts(existing, sockets, hosts);
+      const existing = await files.read(ctx, folder);
+      const contents = existing.map(({ content }) => content);
+      const { remove, write } = planContexts(contents, sockets, hosts);
+      const unknown = existing.find(
+        ({ name, content }) => !isKnownContext(content) && write.some((one) => name.endsWith(one.name)),
+      );
+      if (unknown) throw new AppError('conflict', `${unknown.name} has an unknown format`);
       // The engine cannot delete a file. For Docker, a link to nothing is no context either.
       const entries = [...write, ...remove.map((name) => ({ name, target: 'removed' }))];
       if (entries.length > 0) await files.write(ctx, folder, entries);

@@ -60,6 +60,11 @@ export function planContexts(
   };
 }
 
+/** True if the content of a file is a context in the format that the plugin knows. */
+export function isKnownContext(content: string): boolean {
+  return !nameAndEndpoint(content).includes('');
+}
+
 const fileOf = (name: string) => `${hash('sha256', name)}/meta.json`;
 
 function nameAndEndpoint(content: string): readonly [string, string] {

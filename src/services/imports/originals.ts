@@ -11,7 +11,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ImportDeps } from './deps.js';
 import type { Directories, Origin } from './directories.js';
-import { freeName, type Source } from './plan.js';
+import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
@@ -89,7 +89,7 @@ export class Originals {
     if (keptAs === undefined) return;
     if (!(await this.isKept(ctx, original)))
       throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
-    await this.#directories.setAside(ctx, { from, to: keptDirectoryOf(original) });
+    await this.#moveInto(ctx, from, keptAs);
     await failPoint('after import has set the original aside');
   }
 
@@ -123,8 +123,8 @@ export class Originals {
     if (volume?.Driver !== 'local') return;
     const from = volume.Mountpoint;
     if (volume.Options['device'] === undefined && (await this.#hasFiles(ctx, from))) {
-      const to = directoryOfVolume(await this.#volumeForNamesake(ctx, name), from);
-      await this.#directories.setAside(ctx, { from, to });
+      rejectUnknownLayout(volume);
+      await this.#moveInto(ctx, from, await this.#volumeForNamesake(ctx, name));
     }
     await this.#deps.engine.remove(ctx, 'volumes', name);
     await failPoint('after import has removed the local volume');
@@ -134,6 +134,14 @@ export class Originals {
   async namesakes(ctx: Ctx): Promise<Volume[]> {
     const all = await this.#deps.engine.list(ctx, 'volumes');
     return all.filter(({ Labels }) => Labels[NAMESAKE_LABEL] === this.#operation);
+  }
+
+  /** Renames the directory of a local volume to that of another one, if Docker really has that one there. */
+  async #moveInto(ctx: Ctx, from: string, volume: string): Promise<void> {
+    const to = directoryOfVolume(volume, from);
+    if ((await this.#find(ctx, volume))?.Mountpoint !== to)
+      throw new AppError('conflict', `Docker does not keep volume ${volume} in ${to}, so ${from} stays where it is`);
+    await this.#directories.setAside(ctx, { from, to });
   }
 
   /** Returns the name of an empty volume. An earlier attempt may have left one. */

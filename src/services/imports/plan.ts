@@ -81,10 +81,11 @@ export function directorySource(name: string, directory: string, all: readonly V
 
 /**
  * Plans the import of a local volume.
- * @throws `conflict` if Docker mounts it from elsewhere, such as an NFS server
+ * @throws `conflict` if Docker mounts it from elsewhere, such as an NFS server, or keeps it in an unknown way
  */
 export function localSource(volume: Volume, all: readonly Volume[]): Source {
   const { Name: name, Mountpoint: directory, Options: options } = volume;
+  rejectUnknownLayout(volume);
   const labels = Object.entries(volume.Labels).filter(([label]) => !DROPPED_LABELS.includes(label));
   const local = { labels: Object.fromEntries(labels), directory };
   const { device, type = '' } = options;
@@ -94,6 +95,19 @@ export function localSource(volume: Volume, all: readonly Volume[]): Source {
   throw new AppError(
     'conflict',
     `volume ${name} is a mount of the type ${quote(type)}: mount that on this host, and import the directory with --from`,
+  );
+}
+
+/**
+ * An import renames directories among Docker's own. That is only safe in the layout that the plugin knows.
+ * @throws `conflict` unless the files of the local volume are in `volumes/NAME/_data`
+ */
+export function rejectUnknownLayout({ Name, Mountpoint }: Volume): void {
+  if (path.isAbsolute(Mountpoint) && Mountpoint.endsWith(`/volumes/${Name}/_data`)) return;
+  throw new AppError(
+    'conflict',
+    `this version of Docker keeps volume ${Name} in ${quote(Mountpoint)}, a layout that the plugin does not know: ` +
+      'stop its containers, and import that directory under a new name, with --from',
   );
 }
 

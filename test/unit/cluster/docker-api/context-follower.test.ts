@@ -1,9 +1,10 @@
 /** With a real engine and `docker`: test/campaign/cluster-api/one-engine.test.ts */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { hash } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { engineEndpoint } from '../../../../src/cli/command-line/docker-globals.js';
 import { createContextFollower } from '../../../../src/cluster/docker-api/context-follower.js';
 import type { PathKind } from '../../../../src/docker/host-files.js';
@@ -40,4 +41,21 @@ it('the contexts follow the hosts that join, leave and return', async () => {
     follow(hosts);
     await expect.poll(known).toEqual([...hosts, 'openebs']);
   }
+});
+
+it('does not write over a context whose format it does not know', async () => {
+  const config = mkdtempSync(join(tmpdir(), 'contexts-'));
+  onTestFinished(() => {
+    rmSync(config, { recursive: true });
+  });
+  const file = join(config, 'contexts/meta', hash('sha256', 'one'), 'meta.json');
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, 'name: one');
+  const list = join(config, 'folders');
+  writeFileSync(list, config);
+  const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+  const warn = vi.spyOn(ctx.log, 'warn');
+  createContextFollower(ctx, { files, list, sockets: '/run/openebs' })(['one']);
+  await expect.poll(() => warn).toHaveBeenCalledOnce();
+  expect(readFileSync(file, 'utf8')).toBe('name: one');
 });

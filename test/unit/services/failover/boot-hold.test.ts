@@ -15,7 +15,8 @@ function write(ID: string, project: string, more: object = {}): object {
   // A label must not be taken for the flag, and its letters have several bytes.
   const Labels = { 'com.docker.compose.project': project, note: 'größe "HasBeenStartedBefore":true' };
   const State = { StartedAt: '2026-01-01T00:00:00Z' };
-  const config = { ID, Name: `/${ID}`, State, Config: { Labels }, HasBeenStartedBefore: true, ...more };
+  const flags = { HasBeenStartedBefore: true, HasBeenManuallyStopped: false };
+  const config = { ID, Name: `/${ID}`, State, Config: { Labels }, ...flags, ...more };
   mkdirSync(dirname(fileOf(ID)), { recursive: true });
   writeFileSync(fileOf(ID), JSON.stringify(config));
   return config;
@@ -46,12 +47,26 @@ it('changes nothing if only the plugin has restarted', async () => {
   expect(read('db')).toEqual(before);
 });
 
-it('skips a container whose file is damaged or missing', async () => {
+it('skips and reports a container whose file is damaged or missing', async () => {
   for (const id of ['a', 'b', 'c']) write(id, 'shop');
   writeFileSync(fileOf('a'), '{');
   rmSync(fileOf('b'));
-  await hold.hold('second');
+  await expect(hold.hold('second')).rejects.toThrow(/unknown format.*: a, b$/);
   expect(read('c')).toMatchObject({ HasBeenStartedBefore: null });
+});
+
+it.each<[string, (text: string) => string]>([
+  ['has spaces', (text) => JSON.stringify(JSON.parse(text), null, 1)],
+  ['has another field with the name of the flag', (text) => text.replace('{', '{"New":{"HasBeenStartedBefore":true},')],
+  ['lacks the flag', (text) => text.replace(',"HasBeenStartedBefore":true', '')],
+  ['does not say whether a user has stopped the container', (text) => text.replace('Manually', '')],
+  ['has another ID', (text) => text.replace('"ID"', '"Id"')],
+])('neither changes nor believes a file that %s', async (_what, change) => {
+  const text = change(JSON.stringify(write('db', 'shop')));
+  writeFileSync(fileOf('db'), text);
+  await expect(hold.hold('second')).rejects.toThrow('unknown format');
+  expect(readFileSync(fileOf('db'), 'utf8')).toBe(text);
+  expect(await hold.held(list, 'shop')).toEqual([]);
 });
 
 it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }])(

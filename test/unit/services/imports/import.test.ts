@@ -534,3 +534,18 @@ it('chooses a size with room for as many bytes and files again', () => {
     'take 2 GiB: choose a larger size',
   );
 });
+
+it('refuses a local volume that Docker keeps in an unknown layout', async () => {
+  const host = await start();
+  host.engine.mountpointOf = (name) => `/docker/volumes/v2/${name}`;
+  await expect(importShop(host)).rejects.toThrow('a layout that the plugin does not know');
+  expect(host.engine.changes).toEqual([]);
+});
+
+it('leaves the original where it is if Docker keeps new volumes in another layout', async () => {
+  const host = await start();
+  host.engine.mountpointOf = (name) => (name.endsWith('-original') ? `/docker/v2/${name}` : directoryOf(name));
+  expect(JSON.stringify(await end(host, importShop(host)))).toContain('stays where it is');
+  expect(host.engine.directories.get(directoryOf('shop_db'))).toBe('db');
+  expectContainers(host, ['shop_db', 'shop_files']);
+});
