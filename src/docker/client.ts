@@ -123,19 +123,9 @@ export abstract class DockerClient {
    */
   abstract registerVolume(ctx: Ctx, name: string, metadata: VolumeMetadata): Promise<void>;
 
-  /** Returns a function that asks the engine only once for each image. Use a new one for each list of containers. */
-  imageInspector(ctx: Ctx): InspectImage {
-    const known = new Map<string, Promise<unknown>>();
-    return (id) => {
-      const image = known.get(id) ?? this.inspect(ctx, 'images', id);
-      known.set(id, image);
-      return image;
-    };
-  }
-
   /** All containers, also stopped ones. Leaves out the plugin's own: a host can have hundreds. */
   async userContainers(ctx: Ctx): Promise<ListedContainer[]> {
-    const inspectImage = this.imageInspector(ctx);
+    const inspectImage = inspectEachImageOnce(ctx, this);
     const listed: ListedContainer[] = [];
     for (const container of (await this.list(ctx, 'containers')).filter(isOfUser)) {
       const project = await composeProjectOf(container, inspectImage);
@@ -258,6 +248,15 @@ export function projectFilter(project: string): Filters {
 /** A container with a volume of a plugin always counts, so that nothing removes a volume that is in use. */
 function isOfUser(container: ContainerSummary): boolean {
   return pluginVolumesOf(container).length > 0 || !isOwnContainer(container);
+}
+
+function inspectEachImageOnce(ctx: Ctx, client: DockerClient): InspectImage {
+  const known = new Map<string, Promise<unknown>>();
+  return (id) => {
+    const image = known.get(id) ?? client.inspect(ctx, 'images', id);
+    known.set(id, image);
+    return image;
+  };
 }
 
 async function inspectRunning(

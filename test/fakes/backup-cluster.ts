@@ -191,7 +191,6 @@ export class BackupCluster extends UndoCluster {
     return stub<DockerClient>({
       ...this.engineOf(node),
       userContainers: () => Promise.resolve(this.#listed(node)),
-      imageInspector: (ctx) => (id) => inspect(ctx, 'images', id),
       runInContainer: (_ctx, { container, text, user }) => {
         this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
         return Promise.resolve(text === 'false' ? 1 : 0);

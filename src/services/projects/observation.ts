@@ -98,7 +98,7 @@ function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readon
 
 /** Inspects the containers of a project, the oldest first. */
 export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<Container[]> {
-  const inspectImage = engine.imageInspector(ctx);
+  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
   const members: Container[] = [];
   for (const id of await engine.labeledContainers(ctx, project)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
