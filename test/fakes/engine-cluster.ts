@@ -10,10 +10,10 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import {
-  EngineClient,
-  type EngineClientDeps,
+  ApiProxy,
+  type ApiProxyDeps,
   ANSWER_TIMEOUT_MS,
-} from '../../src/cluster/docker-api/engine-client.js';
+} from '../../src/cluster/docker-api/api-proxy.js';
 import { filtersIn } from '../../src/cluster/docker-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster/docker-api/lookup.js';
 import { type IsEmpty, ProjectLocator } from '../../src/cluster/docker-api/projects.js';
@@ -58,10 +58,10 @@ export interface FakeHost extends EngineHost {
 export interface EngineCluster {
   readonly ctx: Ctx;
   readonly hosts: FakeHost[];
-  readonly engines: EngineClientDeps['engines'];
+  readonly engines: ApiProxyDeps['engines'];
   readonly unavailableMs: (node: string) => number;
   readonly inventory: LookupDeps['inventory'];
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly lookup: Lookup;
   readonly nodes: () => string[];
   readonly state: State;
@@ -104,7 +104,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     },
   };
   const unavailableMs = (node: string) => (fakeOf(node).state === 'unavailable' ? 1 : 0);
-  const client = new EngineClient({ engines, unavailableMs, busyMs: BUSY_MS });
+  const proxy = new ApiProxy({ engines, unavailableMs, busyMs: BUSY_MS });
   const inventory = {
     read: (_ctx: unknown, node: string) =>
       Promise.resolve({
@@ -113,7 +113,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
         isCurrent: () => false,
       }),
   };
-  const lookup = new Lookup({ client, inventory });
+  const lookup = new Lookup({ proxy, inventory });
   const isEmpty = (path: string) => {
     const files = Object.keys(hosts[0]!.files);
     if (!files.includes(path)) return Promise.reject(new Error(`${path} is missing`));
@@ -125,12 +125,12 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     engines,
     unavailableMs,
     inventory,
-    client,
+    proxy,
     lookup,
     nodes: () => hosts.map(({ node }) => node),
     state: createMemoryState(),
     isEmpty,
-    projects: new ProjectLocator(client, lookup, isEmpty),
+    projects: new ProjectLocator(proxy, lookup, isEmpty),
     socketPath: join(directory, 'docker.sock'),
     close() {
       stopping.abort();

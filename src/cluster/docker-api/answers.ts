@@ -95,7 +95,7 @@ async function explain(ctx: Ctx, api: CreationDeps, { query }: ApiRequest, body:
 /** Makes an image of a container. `docker images` shows those of this host, so the image has to be here too. */
 async function commit(
   ctx: Ctx,
-  { client, images, lookup }: CreationDeps,
+  { proxy, images, lookup }: CreationDeps,
   { query, version }: ApiRequest,
   body: string,
 ): Promise<HttpAnswer> {
@@ -104,17 +104,17 @@ async function commit(
   const wanted = new URLSearchParams(query);
   wanted.set('container', name);
   const path = `/commit?${wanted.toString()}`;
-  const answer = await client.ask(ctx, host, { method: 'POST', path, version, body });
+  const answer = await proxy.ask(ctx, host, { method: 'POST', path, version, body });
   const [repo, tag] = [query.get('repo') ?? '', query.get('tag') ?? ''];
   const image = repo === '' ? asText(asObject(parseJson(answer.text))['Id']) : `${repo}:${tag || 'latest'}`;
-  if (answer.status === 201 && host.peer !== null) await images.copy({ image, from: host, to: client.own() });
+  if (answer.status === 201 && host.peer !== null) await images.copy({ image, from: host, to: proxy.own() });
   return answer;
 }
 
 /** The network must be on the host of the container. Several hosts can have one with this name. */
 async function connectNetwork(
   ctx: Ctx,
-  { client, lookup }: CreationDeps,
+  { proxy, lookup }: CreationDeps,
   request: ApiRequest,
   body: string,
 ): Promise<HttpAnswer> {
@@ -123,5 +123,5 @@ async function connectNetwork(
   const { host, name } = await lookup.find(ctx, { collection: 'containers', reference });
   const path = `/networks/${encodeURIComponent(request.name.replace(/@[^@]*$/, ''))}${request.action}`;
   const sent = name === reference ? body : JSON.stringify({ ...spec, Container: name });
-  return client.ask(ctx, host, { method: 'POST', path, version: request.version, body: sent });
+  return proxy.ask(ctx, host, { method: 'POST', path, version: request.version, body: sent });
 }

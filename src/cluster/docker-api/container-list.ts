@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { isOwnContainer } from '../../docker/container-labels.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
-import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
+import { type ApiProxy, ANSWER_TIMEOUT_MS } from './api-proxy.js';
 import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import { type Lookup, type ObjectLocation, placeholderId } from './lookup.js';
@@ -12,7 +12,7 @@ import { type ApiRequest, isDockerCommand } from './request.js';
 
 /** What is needed to list the containers of all hosts. */
 export interface ContainerListDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly lookup: Pick<Lookup, 'find' | 'remember'>;
 }
 
@@ -25,20 +25,20 @@ export async function listContainers(
   deps: ContainerListDeps,
   request: ApiRequest,
 ): Promise<HttpAnswer> {
-  const { client, lookup } = deps;
+  const { proxy, lookup } = deps;
   const { query, version } = request;
   const period = await periodOf(ctx, deps, filtersIn(query));
   // The engine has the usual error for a container that does not exist.
   if (!period)
-    return client.ask(ctx, client.own(), { path: `/containers/json?${query.toString()}`, version });
-  const answers = await askForLists(ctx, client, request);
+    return proxy.ask(ctx, proxy.own(), { path: `/containers/json?${query.toString()}`, version });
+  const answers = await askForLists(ctx, proxy, request);
   const refusal = refusalIn(answers);
   if (refusal) return refusal;
   const listed = listedIn(answers);
   for (const { host, object } of listed) lookup.remember(asText(object['Id']), host);
   const all = listed.filter(({ object }) => !isOwnContainer(object));
   const shownName = displayNames(all, containerName);
-  const selected = await select(ctx, client, all, { ...period, limit: limitIn(query) });
+  const selected = await select(ctx, proxy, all, { ...period, limit: limitIn(query) });
   // Programs ask for details of each container that they get.
   const isForPeople = isDockerCommand(request) && !query.has('filters');
   return answerWith([
@@ -52,26 +52,26 @@ function limitIn(query: URLSearchParams): number {
   return limit > 0 ? limit : Infinity;
 }
 
-async function askForLists(ctx: Ctx, client: EngineClient, { query, version }: ApiRequest) {
+async function askForLists(ctx: Ctx, proxy: ApiProxy, { query, version }: ApiRequest) {
   const filters = filtersIn(query);
-  const ancestor = await withImageIds(ctx, client, filters['ancestor'] ?? []);
+  const ancestor = await withImageIds(ctx, proxy, filters['ancestor'] ?? []);
   const common = withFilters(query, { ancestor, before: [], since: [] });
   if (limitIn(query) < Infinity) {
     // An engine would count the plugin's containers too. A limit includes stopped containers.
     common.delete('limit');
     common.set('all', '1');
   }
-  const hosts = client.hosts().filter((host) => filtersFor(host, filters) !== null);
+  const hosts = proxy.hosts().filter((host) => filtersFor(host, filters) !== null);
   const requestFor = (host: EngineHost) => ({
     path: `/containers/json?${withFilters(common, filtersFor(host, filters) ?? {}).toString()}`,
     version,
   });
-  return client.askAll(ctx, requestFor, { hosts });
+  return proxy.askAll(ctx, requestFor, { hosts });
 }
 
 /** Another host can have the same image under another name, or under none. */
-async function withImageIds(ctx: Ctx, client: EngineClient, images: readonly string[]): Promise<string[]> {
-  const ids = images.map(async (image) => (await client.inspect(ctx, client.own(), 'images', image))?.Id ?? '');
+async function withImageIds(ctx: Ctx, proxy: ApiProxy, images: readonly string[]): Promise<string[]> {
+  const ids = images.map(async (image) => (await proxy.inspect(ctx, proxy.own(), 'images', image))?.Id ?? '');
   return [...images, ...(await Promise.all(ids)).filter((id) => id !== '')];
 }
 
@@ -104,7 +104,7 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Pr
     Promise.all(
       references.map(async (reference) => {
         const place = await deps.lookup.find(ctx, { collection: 'containers', reference });
-        return creationTime(ctx, deps.client, place);
+        return creationTime(ctx, deps.proxy, place);
       }),
     );
   const since = Math.max(...(await timesOf(filters['since'])));
@@ -113,8 +113,8 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Pr
 }
 
 /** In seconds, with the fraction that a list lacks. NaN if there is no such container. */
-async function creationTime(ctx: Ctx, client: EngineClient, { host, name }: ObjectLocation): Promise<number> {
-  const created = (await client.inspect(ctx, host, 'containers', name))?.Created ?? '';
+async function creationTime(ctx: Ctx, proxy: ApiProxy, { host, name }: ObjectLocation): Promise<number> {
+  const created = (await proxy.inspect(ctx, host, 'containers', name))?.Created ?? '';
   const [fraction = ''] = /\.\d+/.exec(created) ?? [];
   return Date.parse(created.replace(fraction, '')) / 1000 + Number(fraction);
 }
@@ -126,7 +126,7 @@ interface Selection extends Period {
 /** Newest first. Inspects the containers of those seconds in which the order decides the result. */
 async function select(
   ctx: Ctx,
-  client: EngineClient,
+  proxy: ApiProxy,
   all: readonly Listed[],
   { before, limit, since }: Selection,
 ): Promise<Listed[]> {
@@ -137,18 +137,18 @@ async function select(
     const isAtBound = [since, before].map(Math.floor).includes(second);
     const isMixed = limit < Infinity && new Set(group.map(({ host }) => host.node)).size > 1;
     const timed =
-      isAtBound || isMixed ? await withTimes(ctx, client, group) : group.map((one) => ({ one, at: second }));
+      isAtBound || isMixed ? await withTimes(ctx, proxy, group) : group.map((one) => ({ one, at: second }));
     selected.push(...timed.filter(({ at }) => at > since && at < before).map(({ one }) => one));
   }
   return selected.slice(0, limit);
 }
 
 /** Newest first. A container that is gone, or whose host does not answer, keeps the time of the list. */
-async function withTimes(ctx: Ctx, client: EngineClient, group: readonly Listed[]) {
+async function withTimes(ctx: Ctx, proxy: ApiProxy, group: readonly Listed[]) {
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const timed = group.map(async (one) => {
     const place = { host: one.host, name: asText(one.object['Id']) };
-    const exact = await creationTime(limited, client, place).catch(() => NaN);
+    const exact = await creationTime(limited, proxy, place).catch(() => NaN);
     return { one, at: exact || Number(one.object['Created'] ?? 0) };
   });
   return (await Promise.all(timed)).toSorted((one, other) => other.at - one.at);

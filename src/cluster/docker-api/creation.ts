@@ -35,7 +35,7 @@ export async function createObject(
   request: ApiRequest,
   body: string,
 ): Promise<HttpAnswer> {
-  const { client, projects } = deps;
+  const { proxy, projects } = deps;
   const spec = parseContainerSpec(body);
   if (request.collection === 'containers') {
     const name = newNameIn(request);
@@ -48,9 +48,9 @@ export async function createObject(
   }
   const project = projectOf(spec);
   if (project === '')
-    return client.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
+    return proxy.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
   const host = await projects.find(ctx, project);
-  const answer = await client.ask(ctx, host ?? client.own(), toEngine(request, body));
+  const answer = await proxy.ask(ctx, host ?? proxy.own(), toEngine(request, body));
   // Whoever creates a volume by hand may fill it before the project starts, so it must not be replaced by an empty one.
   const isByHand = request.collection === 'volumes' && isDockerCommand(request);
   if (host === null && !isByHand) projects.noteNew(project, { collection: request.collection, body }, answer);
@@ -67,15 +67,15 @@ function toEngine({ collection, query, version }: ApiRequest, body: string) {
 /** A volume or network that exists on another host must not be created a second time here. */
 async function hostFor(
   ctx: Ctx,
-  { client, lookup }: CreationDeps,
+  { proxy, lookup }: CreationDeps,
   { collection }: ApiRequest,
   spec: JsonObject,
 ): Promise<EngineHost> {
   const [reference, driver] = [asText(spec['Name']), asText(spec['Driver'])];
-  if (reference === '') return client.own();
-  if (collection === 'volumes' && isOwnDriver(driver)) return creatorOf(ctx, client, reference);
+  if (reference === '') return proxy.own();
+  if (collection === 'volumes' && isOwnDriver(driver)) return creatorOf(ctx, proxy, reference);
   const [host] = await lookup.hostsWith(ctx, { collection, reference });
-  return host ?? client.own();
+  return host ?? proxy.own();
 }
 
 interface Creation extends Pick<NewContainer, 'name' | 'spec'> {
@@ -88,7 +88,7 @@ async function createContainer(
   request: ApiRequest,
   { name, spec, body }: Creation,
 ): Promise<HttpAnswer> {
-  const { client, images, lookup } = deps;
+  const { proxy, images, lookup } = deps;
   const { host, keepsName = false } = await chooseContainerHost(ctx, deps, {
     name,
     spec,
@@ -101,7 +101,7 @@ async function createContainer(
   const wanted = withImage(withoutHosts(given), image);
   // Numbers in the body can be too long for JavaScript, so it is only changed if necessary.
   const sent = isDeepStrictEqual(wanted, given) ? body : JSON.stringify(wanted);
-  const answer = await client.ask(ctx, host, toEngine(request, sent));
+  const answer = await proxy.ask(ctx, host, toEngine(request, sent));
   if (answer.status !== 201) return answer;
   const created = asObject(parseJson(answer.text));
   lookup.noteCreated({ id: asText(created['Id']), name, project: projectOf(spec) }, host);
@@ -130,7 +130,7 @@ export async function renameContainer(
   deps: CreationDeps,
   request: ApiRequest,
 ): Promise<HttpAnswer> {
-  const { client, formers, lookup } = deps;
+  const { proxy, formers, lookup } = deps;
   const { name: reference, version } = request;
   const name = newNameIn(request);
   const place = await lookup.find(ctx, { collection: 'containers', reference });
@@ -140,19 +140,19 @@ export async function renameContainer(
     const spec = await formers.note(ctx, place);
     if (!spec || !(await formers.hadName(ctx, { host, name }, spec)))
       await rejectTaken(ctx, deps, name, host);
-    return client.ask(ctx, host, { method: 'POST', path, version });
+    return proxy.ask(ctx, host, { method: 'POST', path, version });
   });
 }
 
 /** Rejects a name that a container on another host has, as each engine does for its own. `host` checks its own containers. */
 async function rejectTaken(
   ctx: Ctx,
-  { client, lookup }: CreationDeps,
+  { proxy, lookup }: CreationDeps,
   name: string,
   host: EngineHost,
 ): Promise<void> {
-  const others = client.hosts().filter(({ node }) => node !== host.node);
-  const { found, missing } = await client.inspectAll(ctx, 'containers', name, { hosts: others });
+  const others = proxy.hosts().filter(({ node }) => node !== host.node);
+  const { found, missing } = await proxy.inspectAll(ctx, 'containers', name, { hosts: others });
   const taken = found.find(({ value }) => value.Name === `/${name}`);
   if (taken) throw takenError(name, taken.value.Id, taken.host);
   for (const one of missing) {

@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { linesOf } from '../../lib/lines.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { sleep } from '../../lib/sleep.js';
-import { type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
+import { type ApiProxy, ANSWER_TIMEOUT_MS } from './api-proxy.js';
 import type { Lookup } from './lookup.js';
 import type { ApiRequest } from './request.js';
 
@@ -18,7 +18,7 @@ const REMEMBERED = 512;
 
 interface EventDeps {
   readonly lookup: Pick<Lookup, 'remember'>;
-  readonly client: Pick<EngineClient, 'hosts' | 'own' | 'stream'>;
+  readonly proxy: Pick<ApiProxy, 'hosts' | 'own' | 'stream'>;
 }
 
 interface Merging extends EventDeps {
@@ -37,8 +37,8 @@ export async function sendEvents(
 ): Promise<void> {
   const now = Date.now() / 1000;
   const since = request.query.get('since') ?? String(now);
-  const merging = { client: deps.client, lookup: deps.lookup, request, response, since };
-  const own = await deps.client.stream(ctx, deps.client.own(), eventsSince(request, null));
+  const merging = { proxy: deps.proxy, lookup: deps.lookup, request, response, since };
+  const own = await deps.proxy.stream(ctx, deps.proxy.own(), eventsSince(request, null));
   response.writeHead(own.statusCode ?? 500, { 'content-type': 'application/json' }).flushHeaders();
   const until = Number(request.query.get('until') ?? Infinity);
   if (own.statusCode !== 200) for await (const chunk of own as AsyncIterable<Buffer>) response.write(chunk);
@@ -55,13 +55,13 @@ function eventsSince({ query, version }: ApiRequest, since: string | null) {
 
 /** All events of the past, in the order of time. */
 async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
-  const { client, request, response } = merging;
+  const { proxy, request, response } = merging;
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
-  const lists = client.hosts().map(async (host) => {
+  const lists = proxy.hosts().map(async (host) => {
     const events: { readonly time: bigint; readonly line: string }[] = [];
     try {
       const isOwn = host.peer === null;
-      const stream = isOwn ? first : await client.stream(limited, host, eventsSince(request, null));
+      const stream = isOwn ? first : await proxy.stream(limited, host, eventsSince(request, null));
       for await (const line of linesOf(stream, MAX_LINE_CHARS)) {
         const time = BigInt(/"timeNano":(\d+)/.exec(line ?? '')?.[1] ?? 0);
         if (line !== null) events.push({ time, line: withHost(merging, host, line) });
@@ -79,18 +79,18 @@ async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Pro
 
 /** Follows the events of all hosts, including new hosts and those that were unavailable. */
 async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
-  const { client, request } = merging;
+  const { proxy, request } = merging;
   const isEndless = !request.query.has('until');
   const following = new Map<string, Promise<void>>();
   do {
-    for (const host of client.hosts()) {
+    for (const host of proxy.hosts()) {
       if (following.has(host.node)) continue;
       const source = new EventSource(merging, host);
       following.set(host.node, source.follow(ctx, isEndless, host.peer === null ? first : null));
     }
     if (isEndless) await sleep(PACE_MS, ctx.signal);
   } while (isEndless && !ctx.signal.aborted);
-  await following.get(client.own().node);
+  await following.get(proxy.own().node);
   await Promise.race([Promise.all(following.values()), sleep(ANSWER_TIMEOUT_MS, ctx.signal)]);
 }
 
@@ -112,11 +112,11 @@ class EventSource {
    * @param first the stream, if it is already open
    */
   async follow(ctx: Ctx, isEndless: boolean, first: IncomingMessage | null): Promise<void> {
-    const { client, request } = this.#merging;
+    const { proxy, request } = this.#merging;
     let stream = first;
     do {
       try {
-        stream ??= await client.stream(ctx, this.#host, eventsSince(request, this.#since));
+        stream ??= await proxy.stream(ctx, this.#host, eventsSince(request, this.#since));
         await this.#copy(ctx, stream);
       } catch {
         // The host is unavailable, or its engine restarts.

@@ -17,12 +17,12 @@ import { type Forecast, NO_FORECAST } from './compose-files.js';
 import { pathsOf, placementLabelsOf, serviceOf, volumesOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, ContainerSummary } from '../../docker/shapes.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 import type { ObjectLocation } from './lookup.js';
 
 /** What is needed to remember the hosts of former containers. */
 export interface FormerDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly state: Pick<State, 'get' | 'transact'>;
   /** The node that stores the data of one of our volumes; null: there is no such volume. */
   readonly storedOn: (volume: string) => string | null;
@@ -80,7 +80,7 @@ export class FormerContainers {
    * @throws if its host does not answer
    */
   async note(ctx: Ctx, { host, name }: ObjectLocation): Promise<ContainerSpec | null> {
-    const container = await this.#deps.client.inspect(ctx, host, 'containers', name);
+    const container = await this.#deps.proxy.inspect(ctx, host, 'containers', name);
     if (container === null) return null;
     await this.#remember(ctx, await this.#notesOf(ctx, host, container));
     return specOf(container);
@@ -91,7 +91,7 @@ export class FormerContainers {
    * @throws if the host does not answer
    */
   async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
-    const listed = await this.#deps.client.engineOf(ctx, host).list(ctx, 'containers');
+    const listed = await this.#deps.proxy.engineOf(ctx, host).list(ctx, 'containers');
     const stopped = listed.filter(({ State }) => State !== 'running');
     const notes: FormerContainer[] = [];
     for await (const container of this.#inspectEach(ctx, host, stopped.toReversed()))
@@ -101,7 +101,7 @@ export class FormerContainers {
 
   /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
   async #notesOf(ctx: Ctx, host: EngineHost, container: Container): Promise<FormerContainer[]> {
-    const project = await composeProjectOf(container, (id) => this.#deps.client.inspect(ctx, host, 'images', id));
+    const project = await composeProjectOf(container, (id) => this.#deps.proxy.inspect(ctx, host, 'images', id));
     const spec = specOf(container);
     const byName: FormerContainer = {
       project: '',
@@ -132,7 +132,7 @@ export class FormerContainers {
   /** Skips the plugin's own containers, and those that are gone. */
   async *#inspectEach(ctx: Ctx, host: EngineHost, listed: readonly ContainerSummary[]): AsyncGenerator<Container> {
     for (const { Id } of listed.filter((one) => !isOwnContainer(one))) {
-      const container = await this.#deps.client.inspect(ctx, host, 'containers', Id);
+      const container = await this.#deps.proxy.inspect(ctx, host, 'containers', Id);
       if (container) yield container;
     }
   }
@@ -182,7 +182,7 @@ export class FormerContainers {
    * need not be its host name.
    */
   async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
-    for (const { host, value: listed } of (await this.#deps.client.listAll(ctx, 'containers')).found)
+    for (const { host, value: listed } of (await this.#deps.proxy.listAll(ctx, 'containers')).found)
       for await (const container of this.#inspectEach(ctx, host, listed)) {
         if (hostnameOf(specOf(container)) !== hostnameOf(copy)) continue;
         const notes = await this.#notesOf(ctx, host, container);
@@ -218,7 +218,7 @@ export class FormerContainers {
   }
 
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
-    const answers = await this.#deps.client.inspectAll(ctx, 'containers', name);
+    const answers = await this.#deps.proxy.inspectAll(ctx, 'containers', name);
     // For a name such as "db", the engine also finds a container whose ID begins like that.
     const taken = answers.found
       .filter(({ value }) => value.Name === `/${name}`)
@@ -230,8 +230,8 @@ export class FormerContainers {
     former: FormerContainer,
     { forecast, name, project, specs }: Successors,
   ): Predecessor | null {
-    const { client, storedOn } = this.#deps;
-    const host = client.hosts().find(({ node }) => node === former.node);
+    const { proxy, storedOn } = this.#deps;
+    const host = proxy.hosts().find(({ node }) => node === former.node);
     const all = [...specs, ...forecast.specs];
     const same = all.find((spec) => project === '' || serviceOf(spec) === former.name);
     const paths = all.flatMap(pathsOf);

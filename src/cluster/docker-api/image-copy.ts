@@ -4,7 +4,7 @@ import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { refusalOf } from '../../docker/engine-call.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 
 /** An image to copy from one host to another. */
 export interface ImageTransfer {
@@ -20,8 +20,8 @@ export interface ImageTransfer {
  */
 export async function copyImage(
   ctx: Ctx,
-  client: EngineClient,
-  { image, from, to }: ImageTransfer,
+  proxy: ApiProxy,
+  { image, from, to }: ImageCopy,
   onBytes: (bytes: number) => void,
 ): Promise<string> {
   const what = `cannot copy image ${image} from host ${from.name} to host ${to.name}`;
@@ -29,11 +29,11 @@ export async function copyImage(
   const ending = new AbortController();
   const copying = { ...ctx, signal: AbortSignal.any([ctx.signal, ending.signal]) };
   try {
-    const archive = await client.engineOf(ctx, from).saveImage(copying, image);
+    const archive = await proxy.engineOf(ctx, from).saveImage(copying, image);
     const counted = Readable.from(count(archive, onBytes), { objectMode: false });
     // The archive can fail before the other engine reads it. `loadImage` notices that.
     archive.on('error', () => undefined);
-    return (await client.engineOf(ctx, to).loadImage(copying, counted)) ?? image;
+    return (await proxy.engineOf(ctx, to).loadImage(copying, counted)) ?? image;
   } catch (cause) {
     const isRefused = refusalOf(cause) !== undefined || hasCode(cause, 'conflict');
     throw new AppError(isRefused ? 'conflict' : 'unavailable', `${what}: ${AppError.from(cause).message}`, { cause });

@@ -11,7 +11,7 @@ import type { Image } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 import { type ImageTransfer, copyImage } from './image-copy.js';
 import type { ApiRequest } from './request.js';
 
@@ -60,7 +60,7 @@ export interface ResolvedImage {
 export class Images {
   /** Copies continue when the client that wanted them has gone: the next attempt then finds the image. */
   readonly #ctx: Ctx;
-  readonly #client: EngineClient;
+  readonly #proxy: ApiProxy;
   /** `IMAGE NODE` -> the copy that is in progress. */
   readonly #copying = new Map<string, Promise<void>>();
   /** `IMAGE NODE` -> a copy that a program was told to request with a pull. */
@@ -68,9 +68,9 @@ export class Images {
   /** Image -> when somebody has last pulled it, by the monotonic clock. */
   readonly #pulled = new RecentMap<string, number>(REMEMBERED);
 
-  constructor(ctx: Ctx, client: EngineClient) {
+  constructor(ctx: Ctx, proxy: ApiProxy) {
     this.#ctx = ctx;
-    this.#client = client;
+    this.#proxy = proxy;
   }
 
   /**
@@ -83,7 +83,7 @@ export class Images {
     const first = sourceAmong(having, to);
     if (first === null) return { name };
     const there = having.find(({ host }) => host.node === to.node);
-    const architecture = await this.#client.engineOf(ctx, to).architecture(ctx);
+    const architecture = await this.#proxy.engineOf(ctx, to).architecture(ctx);
     const usable = having.filter((one) => one === there || runsOn(one.image, architecture));
     const source = sourceAmong(usable, to);
     if (source === null) {
@@ -118,15 +118,15 @@ export class Images {
 
   /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
   async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
-    const own = this.#client.own();
-    const { status } = await this.#client.ask(ctx, own, { path: inspectionPathOf('images', image), version: '' });
+    const own = this.#proxy.own();
+    const { status } = await this.#proxy.ask(ctx, own, { path: inspectionPathOf('images', image), version: '' });
     if (status !== 404) return own;
     return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
   }
 
   /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
   async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
-    const engine = this.#client.engineOf(ctx, there.host);
+    const engine = this.#proxy.engineOf(ctx, there.host);
     const users = await engine.list(ctx, 'containers', { ancestor: [there.image.Id] });
     const usedAt = Math.max(0, ...users.map(({ Created }) => Created * 1000));
     const taggedAt = Date.parse(there.image.Metadata.LastTagTime) || 0;
@@ -146,7 +146,7 @@ export class Images {
     { host, image }: Source,
     { actions, name, since }: EventSearch,
   ): Promise<number> {
-    const engine = this.#client.engineOf(ctx, host);
+    const engine = this.#proxy.engineOf(ctx, host);
     // An engine would wait for a time that its own clock has not reached.
     const { nowMs } = await engine.info(ctx);
     if (Number.isNaN(nowMs) || since > nowMs) return 0;
@@ -161,11 +161,11 @@ export class Images {
   }
 
   async #hostsWith(ctx: Ctx, name: string, to: EngineHost): Promise<readonly Source[]> {
-    const { found, missing } = await this.#client.inspectAll(ctx, 'images', name);
+    const { found, missing } = await this.#proxy.inspectAll(ctx, 'images', name);
     const prompt = found.map(({ host, value }) => ({ host, image: value }));
     // A host that is only slow may have the image, and a copy would replace it.
-    const isSlow = missing.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
-    const image = isSlow ? await this.#client.inspect(ctx, to, 'images', name) : null;
+    const isSlow = missing.some(({ host }) => host.node === to.node) && !this.#proxy.isUnavailable(to);
+    const image = isSlow ? await this.#proxy.inspect(ctx, to, 'images', name) : null;
     return image ? [...prompt, { host: to, image }] : prompt;
   }
 
@@ -206,7 +206,7 @@ export class Images {
 
   async #copyWithProgress(copy: ImageTransfer, write: (line: object) => void): Promise<void> {
     const { image: id, from, to } = copy;
-    const total = (await this.#client.inspect(this.#ctx, from, 'images', id))?.Size ?? 0;
+    const total = (await this.#proxy.inspect(this.#ctx, from, 'images', id))?.Size ?? 0;
     write({ status: `Copying from host ${from.name} to host ${to.name}`, id });
     let current = 0;
     let shownAt = 0;
@@ -234,7 +234,7 @@ export class Images {
       { image, from: from.name, to: to.name },
       'copying an image to the host of a new container',
     );
-    await copyImage(this.#ctx, this.#client, copy, onBytes).catch((cause: unknown) => {
+    await copyImage(this.#ctx, this.#proxy, copy, onBytes).catch((cause: unknown) => {
       // Clients take a conflict for one of the container's name.
       throw new AppError('unavailable', AppError.from(cause).message, { cause });
     });

@@ -5,7 +5,7 @@
 import type { EngineHost } from '../engines/engines.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, type JsonObject, parseJson } from '../../lib/json.js';
-import type { HostAnswers } from './engine-client.js';
+import type { HostAnswers } from './api-proxy.js';
 
 /** An object in the list of a host. */
 export interface Listed {

@@ -4,7 +4,7 @@ import { MISSING_HOSTS } from '../../docker/engine-api.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { type ContainerListDeps, listContainers } from './container-list.js';
-import type { HostAnswers } from './engine-client.js';
+import type { HostAnswers } from './api-proxy.js';
 import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
 import { listClusterVolumes, type VolumesDeps } from './volumes.js';
@@ -18,7 +18,7 @@ export async function answerList(
   const { collection, query, version } = request;
   if (collection === 'containers') return listContainers(ctx, deps, request);
   if (collection === 'volumes') return listClusterVolumes(ctx, deps, request);
-  const answers = await deps.client.askAll(ctx, { path: `/${collection}?${query.toString()}`, version });
+  const answers = await deps.proxy.askAll(ctx, { path: `/${collection}?${query.toString()}`, version });
   return (
     refusalIn(answers) ?? answerWith(collection === 'info' ? addUp(answers) : listNetworks(answers, request))
   );

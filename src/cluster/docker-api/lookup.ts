@@ -7,11 +7,11 @@ import type { ListedContainer } from '../../docker/containers.js';
 import type { HostInventory, Inventory } from '../inventory/inventory.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { RecentMap } from '../../lib/recent-map.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 
 /** What is needed to search the hosts for an object. */
 export interface LookupDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly inventory: Pick<Inventory, 'read'>;
 }
 
@@ -89,15 +89,15 @@ export class Lookup {
    * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is
    */
   async find(ctx: Ctx, search: ObjectQuery): Promise<ObjectLocation> {
-    const { client } = this.#deps;
+    const { proxy } = this.#deps;
     const { collection, reference } = search;
     const known = this.#withHost(reference) ?? this.#remembered(reference);
     if (known) return known;
     const matches = await this.#search(ctx, search);
     const [best] = matches;
     if (!best) {
-      rejectPlaceholder(reference, client.hosts());
-      return { host: client.own(), name: reference };
+      rejectPlaceholder(reference, proxy.hosts());
+      return { host: proxy.own(), name: reference };
     }
     if (matches.length > 1 && !canBeAny(best, search)) throw ambiguousError(reference, matches);
     if (best.isUnavailable === true)
@@ -108,7 +108,7 @@ export class Lookup {
 
   #remembered(id: string): ObjectLocation | null {
     const node = this.#known.get(id);
-    const host = this.#deps.client.hosts().find((one) => one.node === node);
+    const host = this.#deps.proxy.hosts().find((one) => one.node === node);
     return host ? { host, name: id } : null;
   }
 
@@ -125,10 +125,10 @@ export class Lookup {
 
   /** The best matches, that of this host first. */
   async #search(ctx: Ctx, search: ObjectQuery): Promise<readonly Match[]> {
-    const { client } = this.#deps;
+    const { proxy } = this.#deps;
     const { collection, reference, version = '' } = search;
     const path = pathOf(search);
-    const here = await client.ask(ctx, client.own(), { path, version });
+    const here = await proxy.ask(ctx, proxy.own(), { path, version });
     const own = here.status === 200 ? matchOf(collection, reference, here) : null;
     // No other host can have a better match.
     if (own?.isShared === true || (own?.rank === FULL_ID && this.#known.get(reference) !== null))
@@ -155,10 +155,10 @@ export class Lookup {
     own: Match | null,
     waitsIfBusy: boolean,
   ): Promise<Findings> {
-    const { client } = this.#deps;
+    const { proxy } = this.#deps;
     const { collection, reference, version = '', isRemoval = false } = search;
-    const hosts = client.hosts().filter(({ peer }) => peer !== null);
-    const { found, missing } = await client.askAll(
+    const hosts = proxy.hosts().filter(({ peer }) => peer !== null);
+    const { found, missing } = await proxy.askAll(
       ctx,
       { path: pathOf(search), version },
       { hosts, waitsIfBusy },
@@ -173,7 +173,7 @@ export class Lookup {
     if (guessed.length > 0) return { matches: [...matches, ...guessed], needed: [] };
     if (isClear(own ? [own, ...matches] : matches, search)) return { matches, needed: [] };
     const silent = missing.map(({ host }) => host);
-    return { matches, needed: silent.filter((host) => isRemoval || !client.isUnavailable(host)) };
+    return { matches, needed: silent.filter((host) => isRemoval || !proxy.isUnavailable(host)) };
   }
 
   /** Call it before a host is asked to create an exec. */
@@ -186,7 +186,7 @@ export class Lookup {
    * because the ID is unique. Its rank lets each real match win.
    */
   #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
-    const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.client.isUnavailable(host));
+    const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.proxy.isUnavailable(host));
     const [host] = this.#execNodes.flatMap((node) => slow.filter((one) => one.node === node));
     return host ? [{ host, rank: BEGINNING }] : [];
   }
@@ -196,7 +196,7 @@ export class Lookup {
     const at = reference.lastIndexOf('@');
     // `@node-2` stands for a host that does not answer.
     if (at <= 0) return null;
-    const hosts = this.#deps.client.hosts();
+    const hosts = this.#deps.proxy.hosts();
     const name = reference.slice(at + 1);
     const host = hosts.find((one) => one.name === name);
     if (host) return { host, name: reference.slice(0, at) };
@@ -229,7 +229,7 @@ export class Lookup {
       if (id === reference) return [FULL_ID];
       return name === reference ? [NAME] : id.startsWith(reference) ? [BEGINNING] : [];
     });
-    const isUnavailable = this.#deps.client.isUnavailable(host);
+    const isUnavailable = this.#deps.proxy.isUnavailable(host);
     return ranks.length === 0 ? null : { host, rank: Math.min(...ranks), isUnavailable };
   }
 
@@ -238,10 +238,10 @@ export class Lookup {
    * @throws `unavailable` without etcd
    */
   async lastSeen(ctx: Ctx, host: EngineHost): Promise<LastSeen> {
-    const { client, inventory } = this.#deps;
+    const { proxy, inventory } = this.#deps;
     const { containers, localVolumes } = (await inventory.read(ctx, host.node)) ?? NOTHING;
     // The host may have been lost before it could report them.
-    const since = performance.now() - client.unavailableMs(host) - REPORT_MS;
+    const since = performance.now() - proxy.unavailableMs(host) - REPORT_MS;
     const created = this.#created.filter(({ at, node }) => node === host.node && at > since);
     return { containers: [...containers, ...created], localVolumes };
   }

@@ -11,7 +11,7 @@ import {
   volumesOf,
 } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 import type { HostFiles } from '../../docker/host-files.js';
 import type { Lookup } from './lookup.js';
 import type { ProjectLocator } from './projects.js';
@@ -20,7 +20,7 @@ const FILE_CHECK_TIMEOUT_MS = 10_000;
 
 /** What is needed to find out which hosts have what a container uses. */
 export interface NeedsDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly filesOf: (host: EngineHost) => Pick<HostFiles, 'kindOf' | 'read'>;
   readonly lookup: Lookup;
   readonly projects: ProjectLocator;
@@ -80,7 +80,7 @@ export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly Conta
   }
   if (elsewhere.length > 0) return elsewhere;
   return paths.map((path) => ({
-    hosts: [deps.client.own()],
+    hosts: [deps.proxy.own()],
     why:
       path.startsWith('/dev/') || path === GRAPHICS_CARD
         ? 'it uses a device of this host'
@@ -89,12 +89,12 @@ export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly Conta
 }
 
 /** The available hosts that have a path which this host lacks. */
-async function hostsInstead(ctx: Ctx, { client, filesOf }: NeedsDeps, path: string): Promise<EngineHost[]> {
-  const others = client.hosts().filter((host) => host.peer !== null && !client.isUnavailable(host));
-  if (others.length === 0 || (await filesOf(client.own()).kindOf(ctx, path)) !== 'missing') return [];
+async function hostsInstead(ctx: Ctx, { proxy, filesOf }: NeedsDeps, path: string): Promise<EngineHost[]> {
+  const others = proxy.hosts().filter((host) => host.peer !== null && !proxy.isUnavailable(host));
+  if (others.length === 0 || (await filesOf(proxy.own()).kindOf(ctx, path)) !== 'missing') return [];
   const having = others.map(async (host) => {
     const kind = await files.kindOf(withDeadline(ctx, FILE_CHECK_TIMEOUT_MS), host, path).catch(() => {
-      if (client.isUnavailable(host)) return 'unknown';
+      if (proxy.isUnavailable(host)) return 'unknown';
       throw new AppError(
         'unavailable',
         `this host lacks ${path}, and host ${host.name}, which may have it, does not answer: try again, or create it here`,
@@ -118,11 +118,11 @@ interface Destination {
  */
 export async function rejectMissingPaths(
   ctx: Ctx,
-  { client, filesOf }: NeedsDeps,
+  { proxy, filesOf }: NeedsDeps,
   { host, why }: Destination,
   specs: readonly ContainerSpec[],
 ): Promise<void> {
-  const own = client.own();
+  const own = proxy.own();
   if (host.peer === null) return;
   for (const path of new Set(specs.flatMap(pathsOf).filter((one) => one.startsWith('/')))) {
     const here = await filesOf(own).kindOf(ctx, path);

@@ -12,7 +12,7 @@ import type { ContainerRanking } from '../scheduler/scheduler.js';
 import { type Forecast, forecastFor, NO_FORECAST } from './compose-files.js';
 import { isOneOff, placementOf, projectOf, resourcesOf, volumesOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
 import { ambiguousError } from './lookup.js';
 import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
@@ -70,7 +70,7 @@ export async function chooseContainerHost(
  * @throws if one of its services cannot run there
  */
 async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Need> {
-  const { client, filesOf, projects } = deps;
+  const { proxy, filesOf, projects } = deps;
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
   const host = projects.isBeginning(project) ? null : await projects.find(ctx, project);
@@ -80,7 +80,7 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   // Compose stops at the first error, and does not start the containers that it has replaced until then.
   if (host.peer !== null && isByCompose && !isOneOff(spec))
     await projects.checkOnce(project, async () => {
-      const forecast = await forecastFor(ctx, filesOf(client.own()), spec);
+      const forecast = await forecastFor(ctx, filesOf(proxy.own()), spec);
       await choose(ctx, deps, { name, project, specs: [spec], forecast }, need);
     });
   return need;
@@ -92,13 +92,13 @@ async function beginProject(
   deps: PlacementDeps,
   { isByCompose, name, spec }: NewContainer,
 ): Promise<EngineHost> {
-  const { client, filesOf, projects } = deps;
+  const { proxy, filesOf, projects } = deps;
   const project = projectOf(spec);
   const { host } = await projects.chooseOnce(project, spec, async (specs) => {
     // Another container may have been created since.
     if (await projects.find(ctx, project)) return explainHost(ctx, deps, name, spec);
-    const hasChoice = isByCompose && client.hosts().length > 1;
-    const forecast = hasChoice ? await forecastFor(ctx, filesOf(client.own()), spec) : NO_FORECAST;
+    const hasChoice = isByCompose && proxy.hosts().length > 1;
+    const forecast = hasChoice ? await forecastFor(ctx, filesOf(proxy.own()), spec) : NO_FORECAST;
     const choice = await choose(ctx, deps, { name, project, specs, forecast }, null).catch(
       async (reason: unknown) => {
         await projects.discard(ctx, project);
@@ -165,19 +165,19 @@ async function findOptions(
       ? []
       : [...(await pathNeeds(ctx, deps, specs)), ...unforeseenNeeds(deps, wanted, found.flat())];
   const needs = [...(given ? [given] : []), ...found.flat(), ...ofFiles];
-  const possible = possibleHosts(deps.client.hosts(), wanted.name, needs);
-  const elsewhere = ofFiles.find((need) => !has(need, deps.client.own()));
+  const possible = possibleHosts(deps.proxy.hosts(), wanted.name, needs);
+  const elsewhere = ofFiles.find((need) => !has(need, deps.proxy.own()));
   rejectUnclearPath(wanted.name, elsewhere, possible);
   return { ...wanted, specs, former, given, elsewhere, isInProject: ofProject !== null, needs, possible };
 }
 
 /** The Compose files are on this host, so a path that they do not spell out is too. On another host, half of the project would start. */
 function unforeseenNeeds(
-  { client }: PlacementDeps,
+  { proxy }: PlacementDeps,
   { forecast }: Successors,
   needs: readonly Need[],
 ): Need[] {
-  const own = client.own();
+  const own = proxy.own();
   if (!forecast.isUncertain || forecast.specs.length === 0 || !needs.every((need) => has(need, own)))
     return [];
   return [
@@ -203,14 +203,14 @@ interface Demands {
  * @throws `unavailable` if it must, but cannot
  */
 function formerNeed(
-  { client }: PlacementDeps,
+  { proxy }: PlacementDeps,
   { name, project }: Successors,
   { hasOtherLabels, host, isBound }: Predecessor,
   { isNamed, needs }: Demands,
 ): Need | null {
   if (hasOtherLabels && (isNamed || !isBound)) return null;
   const what = project === '' ? `container ${name}` : `project ${project}`;
-  const isUnavailable = client.isUnavailable(host);
+  const isUnavailable = proxy.isUnavailable(host);
   if (isBound && isUnavailable)
     throw new AppError(
       'unavailable',
@@ -286,13 +286,13 @@ function has({ hosts }: Need, { node }: Pick<EngineHost, 'node'>): boolean {
 
 /** A host that stores the data of a volume. */
 function findData(
-  { client, storedOn }: PlacementDeps,
+  { proxy, storedOn }: PlacementDeps,
   specs: readonly ContainerSpec[],
   possible: readonly EngineHost[],
 ): HostChoice | null {
   for (const volume of specs.flatMap(volumesOf)) {
     const host = possible.find(({ node }) => node === storedOn(volume));
-    if (host && !client.isUnavailable(host)) return { host, why: `the data of volume ${volume} is there` };
+    if (host && !proxy.isUnavailable(host)) return { host, why: `the data of volume ${volume} is there` };
   }
   return null;
 }
@@ -333,20 +333,20 @@ interface Labeled extends Pick<Successors, 'forecast'> {
 
 async function chooseByLabels(
   ctx: Ctx,
-  { client, scheduling }: PlacementDeps,
+  { proxy, scheduling }: PlacementDeps,
   { forecast, name, placement, resources, possible, needs, isInProject }: Labeled,
 ): Promise<HostChoice> {
   const container = { name, ...placement, needs: resources };
-  const ranked = await scheduling.rankForContainer(ctx, container, await usedPorts(ctx, client));
+  const ranked = await scheduling.rankForContainer(ctx, container, await usedPorts(ctx, proxy));
   const preferred = prefersThisHost(needs, forecast)
-    ? ranked.filter(({ host }) => host === client.own().node)
+    ? ranked.filter(({ host }) => host === proxy.own().node)
     : [];
   for (const { host: node, isPossible, reason } of [...preferred, ...ranked]) {
     const host = possible.find((one) => one.node === node);
     if (host && isPossible) return { host, why: reason };
   }
   const reasons = ranked.map(({ host: node, hostname, isPossible, reason }) => {
-    if (!client.hosts().some((host) => host.node === node))
+    if (!proxy.hosts().some((host) => host.node === node))
       return `${hostname}: not possible, because its setting CLUSTER_API is off`;
     const missing = needs.find((need) => !has(need, { node }));
     return `${hostname}: ${isPossible && missing ? `not possible, because ${describe(missing)}` : reason}`;
@@ -355,8 +355,8 @@ async function chooseByLabels(
   throw new AppError('unavailable', lines.join('\n  '));
 }
 
-async function usedPorts(ctx: Ctx, client: EngineClient) {
-  const { found } = await client.listAll(ctx, 'containers', { status: ['running', 'paused', 'restarting'] });
+async function usedPorts(ctx: Ctx, proxy: ApiProxy) {
+  const { found } = await proxy.listAll(ctx, 'containers', { status: ['running', 'paused', 'restarting'] });
   return new Map(
     found.map(({ host, value: containers }) => {
       const ports = containers.flatMap(({ Ports }) => Ports);

@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
 import type { ContainerSummary, Image } from '../../docker/shapes.js';
 import { composeProjectOf } from '../../docker/container-labels.js';
-import { type HostAnswers, type EngineClient, ANSWER_TIMEOUT_MS } from './engine-client.js';
+import { type HostAnswers, type ApiProxy, ANSWER_TIMEOUT_MS } from './api-proxy.js';
 
 /** The hosts with containers of a project, and those that did not answer. */
 export interface ProjectMembers extends Pick<HostAnswers, 'missing'> {
@@ -17,20 +17,20 @@ export interface ProjectMembers extends Pick<HostAnswers, 'missing'> {
  */
 export async function findMembers(
   ctx: Ctx,
-  client: EngineClient,
+  proxy: ApiProxy,
   project: string,
   waitsIfBusy: boolean,
 ): Promise<ProjectMembers> {
-  const { found, missing } = await client.listAll(ctx, 'containers', projectFilter(project), { waitsIfBusy });
+  const { found, missing } = await proxy.listAll(ctx, 'containers', projectFilter(project), { waitsIfBusy });
   const hosts = await Promise.all(
-    found.map(async ({ host, value }) => ({ host, ids: await membersAmong(ctx, client, host, value) })),
+    found.map(async ({ host, value }) => ({ host, ids: await membersAmong(ctx, proxy, host, value) })),
   );
   return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
 }
 
 async function membersAmong(
   ctx: Ctx,
-  client: EngineClient,
+  proxy: ApiProxy,
   host: EngineHost,
   containers: readonly ContainerSummary[],
 ): Promise<string[]> {
@@ -39,7 +39,7 @@ async function membersAmong(
     if (!images.has(id)) {
       // A host that stops answering now counts as one whose image is gone.
       const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
-      images.set(id, await client.inspect(limited, host, 'images', id).catch(() => null));
+      images.set(id, await proxy.inspect(limited, host, 'images', id).catch(() => null));
     }
     return images.get(id);
   };

@@ -10,7 +10,7 @@ import type { HttpAnswer } from '../../lib/http-call.js';
 import { asText, parseJson } from '../../lib/json.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { HostChoice } from './choice.js';
-import type { HostAnswers, EngineClient } from './engine-client.js';
+import type { HostAnswers, ApiProxy } from './api-proxy.js';
 import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
@@ -56,7 +56,7 @@ const NEW_MS = 600_000;
 
 /** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
 export class ProjectLocator {
-  readonly #client: EngineClient;
+  readonly #proxy: ApiProxy;
   readonly #lookup: Lookup;
   readonly #isEmpty: IsEmpty;
   readonly #new = new Map<string, readonly NewObject[]>();
@@ -66,8 +66,8 @@ export class ProjectLocator {
 
   readonly #checks = new Map<string, Promise<void>>();
 
-  constructor(client: EngineClient, lookup: Lookup, isEmpty: IsEmpty) {
-    this.#client = client;
+  constructor(proxy: ApiProxy, lookup: Lookup, isEmpty: IsEmpty) {
+    this.#proxy = proxy;
     this.#lookup = lookup;
     this.#isEmpty = isEmpty;
   }
@@ -89,7 +89,7 @@ export class ProjectLocator {
 
   async #search(ctx: Ctx, project: string, waitsIfBusy: boolean): Promise<Finding> {
     const label = [`${PROJECT_LABEL}=${project}`];
-    const { found, missing } = await findMembers(ctx, this.#client, project, waitsIfBusy);
+    const { found, missing } = await findMembers(ctx, this.#proxy, project, waitsIfBusy);
     const host = chooseOne(project, found);
     if (host) {
       this.#new.delete(project);
@@ -112,7 +112,7 @@ export class ProjectLocator {
     const rest = chooseOne(project, binding(volumes.found)) ?? chooseOne(project, binding(networks.found));
     // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
     const unanswered = [...missing, ...volumes.missing, ...networks.missing];
-    const slow = unanswered.find((one) => !this.#client.isUnavailable(one.host));
+    const slow = unanswered.find((one) => !this.#proxy.isUnavailable(one.host));
     return !rest && slow ? { host: null, uncertainty: slow.reason } : { host: rest };
   }
 
@@ -124,7 +124,7 @@ export class ProjectLocator {
     for (const { host, reason } of missing) {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
-      if (this.#client.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
+      if (this.#proxy.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
       // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
       return { host: null, uncertainty: reason };
     }
@@ -169,7 +169,7 @@ export class ProjectLocator {
   }
 
   async #list(ctx: Ctx, collection: 'networks' | 'volumes', filters: Filters, waitsIfBusy: boolean) {
-    const { found, missing } = await this.#client.listAll(ctx, collection, filters, { waitsIfBusy });
+    const { found, missing } = await this.#proxy.listAll(ctx, collection, filters, { waitsIfBusy });
     // A volume has only its name.
     const idOf = (one: Network | Volume) => asText(one['Id'] ?? one.Name);
     const hosts = found.map(({ host, value }) => ({ host, ids: value.map(idOf) }));
@@ -230,7 +230,7 @@ export class ProjectLocator {
     }
     for (const { collection, name, body } of removed) {
       const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
-      const { status, text } = await this.#client.ask(ctx, host, create);
+      const { status, text } = await this.#proxy.ask(ctx, host, create);
       if (status !== 201)
         throw new AppError(
           'unavailable',
@@ -246,11 +246,11 @@ export class ProjectLocator {
   async #removeHere(caller: Ctx, { collection, id, name, body }: NewObject): Promise<boolean> {
     // Also if the client has gone: what is left would bind the project to this host.
     const ctx = withDeadline({ ...caller, signal: new AbortController().signal }, REMOVAL_MS);
-    const own = this.#client.own();
+    const own = this.#proxy.own();
     const request = { path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
-    const remove = () => this.#client.ask(ctx, own, { ...request, method: 'DELETE' });
+    const remove = () => this.#proxy.ask(ctx, own, { ...request, method: 'DELETE' });
     if (collection === 'networks') return (await remove()).status !== 404;
-    const { status, text } = await this.#client.ask(ctx, own, request);
+    const { status, text } = await this.#proxy.ask(ctx, own, request);
     const { Driver, Mountpoint, Options } = volumeShape.parse(parseJson(text));
     // A volume of another driver may have the name by now.
     if (status === 404 || (status === 200 && Driver !== 'local')) return false;

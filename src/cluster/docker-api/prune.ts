@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { isOlder } from '../../docker/engine-api.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
-import type { EngineClient } from './engine-client.js';
+import type { ApiProxy } from './api-proxy.js';
 import { filtersIn, labelFiltersFor, withFilters } from './filters.js';
 import type { FormerContainers } from './former-containers.js';
 import { answerWith } from './listed.js';
@@ -15,7 +15,7 @@ import type { ApiRequest } from './request.js';
 const KEEPS_NAMED = '1.42';
 
 interface PruneDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly formers: Pick<FormerContainers, 'noteStopped'>;
 }
 
@@ -25,27 +25,27 @@ interface PruneDeps {
  */
 export async function prune(
   ctx: Ctx,
-  { client, formers }: PruneDeps,
+  { proxy, formers }: PruneDeps,
   request: ApiRequest,
 ): Promise<HttpAnswer> {
   const { collection, version } = request;
   const ask = async (host: EngineHost) => {
-    const query = await queryFor(ctx, client, host, request);
+    const query = await queryFor(ctx, proxy, host, request);
     if (query === null) return answerWith({});
     if (collection === 'containers') await formers.noteStopped(ctx, host);
-    return client.ask(ctx, host, {
+    return proxy.ask(ctx, host, {
       method: 'POST',
       path: `/${collection}/prune?${query.toString()}`,
       version,
     });
   };
-  const [own, ...others] = client.hosts();
+  const [own, ...others] = proxy.hosts();
   // This host comes first and alone, so that it rejects a wrong filter before another host deletes anything.
   const first = await ask(own);
   if (first.status !== 200) return first;
   const failures: string[] = [];
   const reports = others
-    .filter((host) => !client.isUnavailable(host))
+    .filter((host) => !proxy.isUnavailable(host))
     .map(async (host) => {
       try {
         const answer = await ask(host);
@@ -67,7 +67,7 @@ export async function prune(
 /** Returns the query for one host. Null if a filter excludes the host, or if its engine would delete more than the client asks for. */
 async function queryFor(
   ctx: Ctx,
-  client: EngineClient,
+  proxy: ApiProxy,
   host: EngineHost,
   { collection, query: given, version }: ApiRequest,
 ): Promise<URLSearchParams | null> {
@@ -75,7 +75,7 @@ async function queryFor(
   if (labels === null) return null;
   const query = withFilters(given, labels);
   if (collection !== 'volumes' || isOlder(version, KEEPS_NAMED)) return query;
-  if (!isOlder(await client.versionFor(ctx, host, version || KEEPS_NAMED), KEEPS_NAMED)) return query;
+  if (!isOlder(await proxy.versionFor(ctx, host, version || KEEPS_NAMED), KEEPS_NAMED)) return query;
   const isAll = ['true', '1'].includes(filtersIn(query)['all']?.join() ?? '');
   return isAll ? withFilters(query, { all: [] }) : null;
 }

@@ -8,7 +8,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { serveSockets } from '../../lib/socket-server.js';
 import { type AnswerDeps, type Answerer, answerers, answerRequest } from './answers.js';
-import { EngineClient, type EngineClientDeps } from './engine-client.js';
+import { ApiProxy, type ApiProxyDeps } from './api-proxy.js';
 import { FormerContainers, type FormerDeps } from './former-containers.js';
 import { HostFiles } from '../../docker/host-files.js';
 import type { EngineHost } from '../engines/engines.js';
@@ -31,7 +31,7 @@ import {
 /** What the Docker API of the cluster needs from the rest of the plugin. */
 export interface ClusterApiDeps
   extends
-    EngineClientDeps,
+    ApiProxyDeps,
     Pick<FormerDeps, 'state'>,
     Pick<AnswerDeps, 'inventory' | 'nodes' | 'reserveName' | 'scheduling' | 'storedOn'> {
   readonly socketPath: string;
@@ -45,9 +45,9 @@ interface ClusterApi extends AnswerDeps {
 /** Serves Docker's API for the whole cluster, until the signal aborts. */
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const { engines, inventory, nodes, reserveName, scheduling, state, storedOn } = deps;
-  const client = new EngineClient(deps);
-  const lookup = new Lookup({ client, inventory });
-  const projects = new ProjectLocator(client, lookup, deps.isEmpty);
+  const proxy = new ApiProxy(deps);
+  const lookup = new Lookup({ proxy, inventory });
+  const projects = new ProjectLocator(proxy, lookup, deps.isEmpty);
   const api: ClusterApi = {
     engines,
     inventory,
@@ -55,12 +55,12 @@ export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
     reserveName,
     scheduling,
     storedOn,
-    client,
+    proxy,
     lookup,
     projects,
-    filesOf: (host: EngineHost) => new HostFiles(client.engineOf(ctx, host), 'openebs-compose-files'),
-    formers: new FormerContainers({ client, state, storedOn }),
-    images: new Images(ctx, client),
+    filesOf: (host: EngineHost) => new HostFiles(proxy.engineOf(ctx, host), 'openebs-compose-files'),
+    formers: new FormerContainers({ proxy, state, storedOn }),
+    images: new Images(ctx, proxy),
   };
   const sockets = new Map([[deps.socketPath, (socket: Socket) => void serve(ctx, api, socket)]]);
   return serveSockets(ctx, () => sockets);
@@ -85,7 +85,7 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
       });
       return;
     }
-    const version = await api.client.versionFor(ctx, route.host, request.version);
+    const version = await api.proxy.versionFor(ctx, route.host, request.version);
     const isChanged = route.name !== request.name || version !== request.version;
     const url = isChanged ? formatTarget({ ...request, name: route.name, version }) : null;
     const engine = await api.engines.open(ctx, route.host);
@@ -105,22 +105,22 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
  */
 async function hostForOwn(
   ctx: Ctx,
-  { client, images }: ClusterApi,
+  { proxy, images }: ClusterApi,
   request: ApiRequest,
 ): Promise<ObjectLocation['host']> {
   const image = isDockerCommand(request) ? null : inspectedImage(request);
-  return image === null ? client.own() : images.hostOf(ctx, image);
+  return image === null ? proxy.own() : images.hostOf(ctx, image);
 }
 
 async function findObject(
   ctx: Ctx,
-  { client, formers, lookup }: ClusterApi,
+  { proxy, formers, lookup }: ClusterApi,
   request: ApiRequest,
 ): Promise<ObjectLocation> {
   const { collection, method, name: reference, version } = request;
   const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
   if (request.action === '/exec') lookup.noteExec(place.host);
-  if (mayEndContainer(request) && !client.isUnavailable(place.host)) await formers.note(ctx, place);
+  if (mayEndContainer(request) && !proxy.isUnavailable(place.host)) await formers.note(ctx, place);
   return place;
 }
 
@@ -133,7 +133,7 @@ function isForOneEngine(request: ApiRequest): boolean {
 /** Returns the place to which the request goes, or else who answers it in this process. */
 async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<ObjectLocation | Answerer> {
   const { kind, name } = request;
-  const own = { host: api.client.own(), name };
+  const own = { host: api.proxy.own(), name };
   if (kind === 'own') return { host: await hostForOwn(ctx, api, request), name };
   if (kind === 'object') return findObject(ctx, api, request);
   if (kind === 'pull' && !api.images.isOffered(request)) {

@@ -7,7 +7,7 @@ import type { Ctx } from '../../context.js';
 import type { Inventory } from '../inventory/inventory.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
-import type { HostAnswers, EngineClient, EngineRequest } from './engine-client.js';
+import type { HostAnswers, ApiProxy, EngineRequest } from './api-proxy.js';
 import { filtersIn, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import type { Lookup } from './lookup.js';
@@ -16,7 +16,7 @@ import { type ApiRequest, isDockerCommand, projectIn } from './request.js';
 
 /** What is needed to list and inspect the volumes of all hosts. */
 export interface VolumesDeps {
-  readonly client: EngineClient;
+  readonly proxy: ApiProxy;
   readonly inventory: Pick<Inventory, 'read'>;
   readonly lookup: Pick<Lookup, 'find'>;
   /** All hosts of the cluster, also those whose setting CLUSTER_API is off. */
@@ -58,7 +58,7 @@ export async function listClusterVolumes(
   const isDangling = DANGLING.get(filtersIn(query)['dangling']?.join() ?? '');
   const sent = isDangling === undefined ? query : withFilters(query, { dangling: [] });
   const only = await onlyHostFor(ctx, deps, request);
-  const answers = await askAllAndWaitFor(ctx, deps.client, only, {
+  const answers = await askAllAndWaitFor(ctx, deps.proxy, only, {
     path: `/volumes?${sent.toString()}`,
     version,
   });
@@ -84,25 +84,25 @@ export async function listClusterVolumes(
 /** Compose must see the local volumes of one engine. Null for other requests. */
 async function onlyHostFor(
   ctx: Ctx,
-  { client, projects }: VolumesDeps,
+  { proxy, projects }: VolumesDeps,
   request: ApiRequest,
 ): Promise<EngineHost | null> {
   const project = isDockerCommand(request) ? '' : projectIn(request);
-  return project === '' ? null : ((await projects.find(ctx, project)) ?? client.own());
+  return project === '' ? null : ((await projects.find(ctx, project)) ?? proxy.own());
 }
 
 /** @param needed its answer comes first, even if it is slow */
 async function askAllAndWaitFor(
   ctx: Ctx,
-  client: EngineClient,
+  proxy: ApiProxy,
   needed: EngineHost | null,
   request: EngineRequest,
 ): Promise<HostAnswers> {
-  if (needed === null) return client.askAll(ctx, request);
-  const others = client.hosts().filter(({ node }) => node !== needed.node);
+  if (needed === null) return proxy.askAll(ctx, request);
+  const others = proxy.hosts().filter(({ node }) => node !== needed.node);
   const [first, { found, missing }] = await Promise.all([
-    client.ask(ctx, needed, request),
-    client.askAll(ctx, request, { hosts: others }),
+    proxy.ask(ctx, needed, request),
+    proxy.askAll(ctx, request, { hosts: others }),
   ]);
   return { found: [first, ...found], missing };
 }
@@ -110,11 +110,11 @@ async function askAllAndWaitFor(
 /** Returns whether a container on any host has a volume. If that is unknown, it says yes: people remove the volumes that are dangling. */
 async function findUsed(
   ctx: Ctx,
-  { client, inventory, nodes }: VolumesDeps,
+  { proxy, inventory, nodes }: VolumesDeps,
   version: string,
 ): Promise<(volume: Listed) => boolean> {
   const query = withFilters(new URLSearchParams(), { dangling: ['false'] });
-  const answers = await client.askAll(ctx, { path: `/volumes?${query.toString()}`, version });
+  const answers = await proxy.askAll(ctx, { path: `/volumes?${query.toString()}`, version });
   const used = new Set(listedIn(answers, 'Volumes').map(keyOf));
   const answered = answers.found.filter(({ status }) => status === 200).map(({ host }) => host.node);
   const silent = nodes().filter((node) => !answered.includes(node));
@@ -138,18 +138,18 @@ function viewsIn({ found }: HostAnswers): Listed[] {
 /** Inspects or removes one volume. */
 export async function answerVolume(
   ctx: Ctx,
-  { client, lookup }: VolumesDeps,
+  { proxy, lookup }: VolumesDeps,
   { method, name: reference, query, version }: ApiRequest,
 ): Promise<HttpAnswer> {
   const isRemoval = method === 'DELETE';
   const { host, name } = await lookup.find(ctx, { collection: 'volumes', reference, version, isRemoval });
-  const answer = await client.ask(ctx, host, {
+  const answer = await proxy.ask(ctx, host, {
     method,
     path: `${pathOf(name)}?${query.toString()}`,
     version,
   });
-  const others = client.hosts().filter(({ node }) => node !== host.node);
-  const askOthers = () => client.askAll(ctx, { path: pathOf(name), version }, { hosts: others });
+  const others = proxy.hosts().filter(({ node }) => node !== host.node);
+  const askOthers = () => proxy.askAll(ctx, { path: pathOf(name), version }, { hosts: others });
   // An engine keeps the labels of a volume until it finds the volume missing. Otherwise a new one with this name would get them.
   if (isRemoval && answer.status === 204) await askOthers();
   const volume = asObject(parseJson(answer.text));
@@ -158,9 +158,9 @@ export async function answerVolume(
 }
 
 /** The host whose engine has created a shared volume with labels or options; otherwise this host. */
-export async function creatorOf(ctx: Ctx, client: EngineClient, name: string): Promise<EngineHost> {
-  const views = viewsIn(await client.askAll(ctx, { path: pathOf(name), version: '' }));
+export async function creatorOf(ctx: Ctx, proxy: ApiProxy, name: string): Promise<EngineHost> {
+  const views = viewsIn(await proxy.askAll(ctx, { path: pathOf(name), version: '' }));
   const knows = ({ object: { Labels, Options } }: Listed) =>
     Object.keys({ ...asObject(Labels), ...asObject(Options) }).length > 0;
-  return views.find(knows)?.host ?? client.own();
+  return views.find(knows)?.host ?? proxy.own();
 }

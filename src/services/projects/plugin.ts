@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { EngineClient } from '../../cluster/docker-api/engine-client.js';
+import { ApiProxy } from '../../cluster/docker-api/api-proxy.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { syncOnHost } from '../../lib/host-root.js';
@@ -69,5 +69,5 @@ function connectHosts(ctx: Ctx, { cache, config, link, liveness, node, paths, re
   const hostname = records.nodeName(node);
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
   const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
-  return new TunneledProjectHosts(ctx, new EngineClient({ engines, unavailableMs }), node);
+  return new TunneledProjectHosts(ctx, new ApiProxy({ engines, unavailableMs }), node);
 }

@@ -1,7 +1,7 @@
 /** Docker passes the suite of the fake engine, and serves the requests for which there is no fake. */
 import { createConnection } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { EngineClient } from '../../../src/cluster/docker-api/engine-client.js';
+import { ApiProxy } from '../../../src/cluster/docker-api/api-proxy.js';
 import { copyImage } from '../../../src/cluster/docker-api/image-copy.js';
 import type { EngineHost } from '../../../src/cluster/engines/engines.js';
 import { openEngine } from '../../../src/docker/engine-call.js';
@@ -86,10 +86,10 @@ describe('the files of a host', () => {
 it('copies an image and a file of a container through a connection that stays open', async () => {
   const connect = () => Promise.resolve(createConnection(host.socket));
   const one = stub<EngineHost>({ node: 'one', name: 'one', peer: null });
-  const client = new EngineClient({ engines: { hosts: () => [one], open: connect }, unavailableMs: () => 0 });
-  const engine = client.engineOf(ctx, one);
+  const proxy = new ApiProxy({ engines: { hosts: () => [one], open: connect }, unavailableMs: () => 0 });
+  const engine = proxy.engineOf(ctx, one);
   const { Id } = (await engine.inspect(ctx, 'images', 'lab'))!;
-  const copy = (image: string) => copyImage(ctx, client, { image, from: one, to: one }, () => undefined);
+  const copy = (image: string) => copyImage(ctx, proxy, { image, from: one, to: one }, () => undefined);
   await expect(copy('missing')).rejects.toMatchObject({ code: 'conflict' });
   expect(await copy(Id)).toBe(Id);
   const container = await host.ok('create', 'lab');

@@ -4,7 +4,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { ImageCopy, ProjectHosts, ProjectSearch } from './project-hosts.js';
-import type { EngineClient } from '../../../cluster/docker-api/engine-client.js';
+import type { ApiProxy } from '../../../cluster/docker-api/api-proxy.js';
 import { HostFiles } from '../../../docker/host-files.js';
 import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
@@ -14,30 +14,30 @@ import type { TarFile } from '../../../docker/tar.js';
 /** Implements `ProjectHosts` with the tunnels to the engines. */
 export class TunneledProjectHosts implements ProjectHosts {
   readonly #ctx: Ctx;
-  readonly #client: EngineClient;
+  readonly #proxy: ApiProxy;
   readonly #helper: string;
 
-  constructor(ctx: Ctx, client: EngineClient, node: string) {
+  constructor(ctx: Ctx, proxy: ApiProxy, node: string) {
     this.#ctx = ctx;
-    this.#client = client;
+    this.#proxy = proxy;
     // Several hosts can use the files of one host at the same time.
     this.#helper = `openebs-files-${node.replaceAll(/[^\w.-]/g, '-')}`;
   }
 
   async search(ctx: Ctx, project: string): Promise<ProjectSearch> {
-    const prompt = await findMembers(ctx, this.#client, project, false);
+    const prompt = await findMembers(ctx, this.#proxy, project, false);
     const isOpen = prompt.found.length === 0 && prompt.missing.length > 0;
-    const { found, missing } = isOpen ? await findMembers(ctx, this.#client, project, true) : prompt;
+    const { found, missing } = isOpen ? await findMembers(ctx, this.#proxy, project, true) : prompt;
     return { nodes: found.map(({ host }) => host.node), failures: missing.map(({ reason }) => reason) };
   }
 
   engineOf(node: string): DockerClient {
-    return this.#client.engineOf(this.#ctx, this.#hostOf(node));
+    return this.#proxy.engineOf(this.#ctx, this.#hostOf(node));
   }
 
   copyImage(ctx: Ctx, { id, node, onBytes }: ImageCopy): Promise<string> {
-    const copy = { image: id, from: this.#client.own(), to: this.#hostOf(node) };
-    return copyImage(ctx, this.#client, copy, onBytes);
+    const copy = { image: id, from: this.#proxy.own(), to: this.#hostOf(node) };
+    return copyImage(ctx, this.#proxy, copy, onBytes);
   }
 
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind> {
@@ -64,12 +64,12 @@ export class TunneledProjectHosts implements ProjectHosts {
     return this.#filesOf().unpack(ctx, path, archive);
   }
 
-  #filesOf(host = this.#client.own()): HostFiles {
-    return new HostFiles(this.#client.engineOf(this.#ctx, host), this.#helper);
+  #filesOf(host = this.#proxy.own()): HostFiles {
+    return new HostFiles(this.#proxy.engineOf(this.#ctx, host), this.#helper);
   }
 
   #hostOf(node: string): EngineHost {
-    const host = this.#client.hosts().find((one) => one.node === node);
+    const host = this.#proxy.hosts().find((one) => one.node === node);
     if (host) return host;
     throw new AppError(
       'unavailable',

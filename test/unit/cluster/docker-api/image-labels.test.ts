@@ -32,7 +32,7 @@ it.each([
   const { objects } = cluster.hosts[1]!;
   if (inherited) objects.images.push({ Id: 'sha256:1', Name: 'shop-web', Config: { Labels: inherited } });
   objects.containers.push({ Id: 'c1', Name: 'web', ImageID: 'sha256:1', Labels });
-  const { found } = await findMembers(cluster.ctx, cluster.client, 'shop', false);
+  const { found } = await findMembers(cluster.ctx, cluster.proxy, 'shop', false);
   expect(found.map(({ host }) => host.name)).toEqual(isMember ? ['two'] : []);
 });
 
@@ -42,8 +42,8 @@ it('an event names the real host, whatever the labels say', async () => {
   const stream = Object.assign(new IncomingMessage(new Socket()), { statusCode: 200 });
   stream.push(line);
   stream.push(null);
-  const own = cluster.client.own();
-  const client = { hosts: () => [own] as const, own: () => own, stream: () => Promise.resolve(stream) };
+  const own = cluster.proxy.own();
+  const proxy = { hosts: () => [own] as const, own: () => own, stream: () => Promise.resolve(stream) };
   let sent = '';
   // The cast: only these methods are used.
   const response = {
@@ -53,6 +53,6 @@ it('an event names the real host, whatever the labels say', async () => {
     // The cast: the code under test uses only these members.
   } as unknown as ServerResponse;
   const request = parseRequest('GET /events?until=1 HTTP/1.1');
-  await sendEvents(cluster.ctx, { client, lookup: cluster.lookup }, request, response);
+  await sendEvents(cluster.ctx, { proxy, lookup: cluster.lookup }, request, response);
   expect(JSON.parse(sent)).toMatchObject({ Actor: { Attributes: { ...Attributes, 'openebs.host': 'one' } } });
 });

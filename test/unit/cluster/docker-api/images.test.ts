@@ -22,7 +22,7 @@ const image = (Id: string, layer: string) => ({
 beforeEach(async () => {
   cluster = await startEngineCluster('one', 'two', 'three');
   [one, two] = cluster.hosts as [FakeHost, FakeHost];
-  images = new Images(cluster.ctx, cluster.client);
+  images = new Images(cluster.ctx, cluster.proxy);
 });
 
 afterEach(() => {
@@ -100,7 +100,7 @@ it('a host that was slow a moment ago keeps its own image', async () => {
   two.objects.images.push(image('2', 'own'));
   cluster.hosts[2]!.objects.images.push(image('3', 'other'));
   two.state = 'slow';
-  await cluster.client.askAll(cluster.ctx, { path: '/version', version: '' });
+  await cluster.proxy.askAll(cluster.ctx, { path: '/version', version: '' });
   two.state = 'available';
   await bring();
   expect(two.calls).toEqual([]);

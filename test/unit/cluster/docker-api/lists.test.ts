@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { HostAnswers } from '../../../../src/cluster/docker-api/engine-client.js';
+import type { HostAnswers } from '../../../../src/cluster/docker-api/api-proxy.js';
 import { answerList } from '../../../../src/cluster/docker-api/lists.js';
 import { parseRequest } from '../../../../src/cluster/docker-api/request.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -20,14 +20,14 @@ async function list(url: string, answers: readonly (object | null)[], userAgent 
   const missing = answers.flatMap((answer, index) =>
     answer === null ? [{ host: hosts[index]!, reason: 'host two is unavailable' }] : [],
   );
-  const client = {
+  const proxy = {
     askAll: () => Promise.resolve({ found, missing } satisfies HostAnswers),
     hosts: () => hosts,
   };
   const lookup = { remember: () => undefined };
   const request = parseRequest(`GET ${url} HTTP/1.1\r\nUser-Agent: ${userAgent}`);
   // The casts: a list needs only these two parts, and each test says which shape it expects.
-  const { text } = await answerList(ctx, { client, lookup } as never, request);
+  const { text } = await answerList(ctx, { proxy, lookup } as never, request);
   return JSON.parse(text) as never;
 }
 

@@ -27,7 +27,7 @@ const storedOn = (volume: string) => (volume === 'db' ? 'node-three' : null);
 const deps = () => ({
   ...cluster,
   storedOn,
-  filesOf: (host: EngineHost) => new HostFiles(cluster.client.engineOf(cluster.ctx, host), 'helper'),
+  filesOf: (host: EngineHost) => new HostFiles(cluster.proxy.engineOf(cluster.ctx, host), 'helper'),
   formers: new FormerContainers({ ...cluster, storedOn }),
   scheduling: {
     // Prefers the last host.
@@ -143,7 +143,7 @@ describe('a Compose project', () => {
     cluster.projects.noteNew(
       'shop',
       { collection: 'networks', body: network },
-      await cluster.client.ask(cluster.ctx, one, request),
+      await cluster.proxy.ask(cluster.ctx, one, request),
     );
     const HostConfig = { NetworkMode: 'shop_default' };
     const specs = [
@@ -205,7 +205,7 @@ describe('a new local volume of a project', () => {
   beforeEach(async () => {
     const body = JSON.stringify({ Name: 'data', Driver: 'local', Labels: shop });
     const request = { method: 'POST', path: '/volumes/create', version: '', body };
-    const answer = await cluster.client.ask(cluster.ctx, one, request);
+    const answer = await cluster.proxy.ask(cluster.ctx, one, request);
     cluster.projects.noteNew('shop', { collection: 'volumes', body }, answer);
   });
 
@@ -238,10 +238,10 @@ describe('a new local volume of a project', () => {
     [{ device: '//files/share' }, [[], ['data']]],
     [{ device: 'none', type: 'tmpfs' }, [[], ['data']]],
   ])('has the options of its last creation: %o', async (DriverOpts, expected) => {
-    const { client, ctx, projects } = cluster;
+    const { proxy, ctx, projects } = cluster;
     one.objects.volumes.length = 0;
     const body = JSON.stringify({ Name: 'data', Driver: 'local', DriverOpts, Labels: shop });
-    const answer = await client.ask(ctx, one, { method: 'POST', path: '/volumes/create', version: '', body });
+    const answer = await proxy.ask(ctx, one, { method: 'POST', path: '/volumes/create', version: '', body });
     projects.noteNew('shop', { collection: 'volumes', body }, answer);
     await projects.move(ctx, 'shop', two);
     expect(volumes()).toEqual(expected);
@@ -272,9 +272,9 @@ describe('a new local volume of a project', () => {
   });
 
   it('does not bind the project if it is removed during a search', async () => {
-    const { client, ctx, projects } = cluster;
-    const askAll = client.askAll.bind(client);
-    vi.spyOn(client, 'askAll').mockImplementation(async (...args) => {
+    const { proxy, ctx, projects } = cluster;
+    const askAll = proxy.askAll.bind(proxy);
+    vi.spyOn(proxy, 'askAll').mockImplementation(async (...args) => {
       const answers = await askAll(...args);
       if (JSON.stringify(args[1]).includes('/volumes')) await projects.discard(ctx, 'shop');
       return answers;
@@ -324,10 +324,10 @@ it('an old network does not decide while the host that has reported the volumes 
 });
 
 it('a project is not bound to this host if the chosen one is lost before it has the network', async () => {
-  const { client, ctx, projects } = cluster;
+  const { proxy, ctx, projects } = cluster;
   const body = JSON.stringify({ Name: 'shop_default', Labels: shop });
   const request = { method: 'POST', path: '/networks/create', version: '', body };
-  projects.noteNew('shop', { collection: 'networks', body }, await client.ask(ctx, one, request));
+  projects.noteNew('shop', { collection: 'networks', body }, await proxy.ask(ctx, one, request));
   vi.spyOn(cluster.engines, 'open').mockRejectedValueOnce(new Error('two is lost'));
   await expect(projects.move(ctx, 'shop', two)).rejects.toThrow('two is lost');
   expect(await projects.find(ctx, 'shop')).toBeNull();

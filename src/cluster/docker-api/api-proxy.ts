@@ -18,7 +18,7 @@ import { parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
 
 /** What the client needs to reach the engines of the cluster. */
-export interface EngineClientDeps {
+export interface ApiProxyDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
@@ -104,8 +104,8 @@ class TunnelAgent extends EngineAgent {
 }
 
 /** Asks one engine or all of them, with a version of the API that each one knows. */
-export class EngineClient {
-  readonly #deps: EngineClientDeps;
+export class ApiProxy {
+  readonly #deps: ApiProxyDeps;
   /** By the node and its address. */
   readonly #connections = new Map<string, Connection>();
   /** Node -> the versions that its engine speaks. */
@@ -115,7 +115,7 @@ export class EngineClient {
   readonly #silent = new Map<string, Silence>();
   readonly #busyMs: number;
 
-  constructor(deps: EngineClientDeps) {
+  constructor(deps: ApiProxyDeps) {
     this.#deps = deps;
     this.#busyMs = deps.busyMs ?? BACKLOG_WAIT_MS;
   }
