@@ -44,7 +44,8 @@ export async function call<T>(
   operation: (signal: AbortSignal) => Promise<T>,
   timeoutMs: number | null = CALL_TIMEOUT_MS,
 ): Promise<T> {
-  const signal = timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
+  const signal =
+    timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
   try {
     // A request that waits for its connection notices the signal only when that is open.
     return await unlessAborted(operation(signal), signal);

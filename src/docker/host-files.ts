@@ -12,7 +12,15 @@ import type { DockerClient } from './client.js';
 import { refusalOf } from './engine-call.js';
 import type { HttpDockerClient } from './http-client.js';
 import { changeShared } from './shared-objects.js';
-import { firstEntryOf, readTar, type TarEntry, type TarFile, type TarLink, writeDirectory, writeTar } from './tar.js';
+import {
+  firstEntryOf,
+  readTar,
+  type TarEntry,
+  type TarFile,
+  type TarLink,
+  writeDirectory,
+  writeTar,
+} from './tar.js';
 
 /** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
@@ -41,7 +49,10 @@ interface Bind {
 }
 
 /** Mounts a path so that its archive has its own name. */
-const underItsName = (file: string): Bind => ({ Source: file, Target: path.join(INSIDE, path.basename(file)) });
+const underItsName = (file: string): Bind => ({
+  Source: file,
+  Target: path.join(INSIDE, path.basename(file)),
+});
 
 /** Without an image: such a container can be created, but never started. */
 function helperWith(binds: readonly Bind[]) {
@@ -105,12 +116,14 @@ export class HostFiles {
   async describeDirectory(ctx: Ctx, directory: string): Promise<TarEntry> {
     const bind = underItsName(directory);
     // The engine reads ahead, and must not run into a mount that hangs. In a user namespace, Linux can refuse to leave mounts out.
-    const archive = await this.#pack(ctx, { ...bind, BindOptions: { NonRecursive: true } }, HEADER_BYTES).catch(
-      (reason: unknown) => {
-        if (!hasCode(reason, 'conflict')) throw reason;
-        return this.#pack(ctx, bind, HEADER_BYTES);
-      },
-    );
+    const archive = await this.#pack(
+      ctx,
+      { ...bind, BindOptions: { NonRecursive: true } },
+      HEADER_BYTES,
+    ).catch((reason: unknown) => {
+      if (!hasCode(reason, 'conflict')) throw reason;
+      return this.#pack(ctx, bind, HEADER_BYTES);
+    });
     const entry = await firstEntryOf(archive);
     if (entry?.type === 'directory') return entry;
     throw new AppError('conflict', `cannot read ${directory}: it is no directory`);
@@ -166,8 +179,11 @@ export class HostFiles {
   }
 
   #unpack(ctx: Ctx, directory: string, archive: Buffer): Promise<void> {
-    return this.#whileMounted(ctx, { Source: directory, Target: INSIDE }, `write to ${directory}`, (limited) =>
-      this.#engine.writeArchive(limited, this.#helper, INSIDE, archive),
+    return this.#whileMounted(
+      ctx,
+      { Source: directory, Target: INSIDE },
+      `write to ${directory}`,
+      (limited) => this.#engine.writeArchive(limited, this.#helper, INSIDE, archive),
     );
   }
 

@@ -9,8 +9,29 @@ import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from './client.js';
 import { runCommand, type ShellCommand } from './container-commands.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
-import { call, openStream, orAbsent, readAnswer, readUpTo, refusalOf, request, type RequestOptions, statusOf } from './engine-call.js';
-import { type Collection, type Endpoint, type Inspection, parseInspection, parseList, progressShape, type RestartPolicy, statsShape, type Summary, versionShape } from './shapes.js';
+import {
+  call,
+  openStream,
+  orAbsent,
+  readAnswer,
+  readUpTo,
+  refusalOf,
+  request,
+  type RequestOptions,
+  statusOf,
+} from './engine-call.js';
+import {
+  type Collection,
+  type Endpoint,
+  type Inspection,
+  parseInspection,
+  parseList,
+  progressShape,
+  type RestartPolicy,
+  statsShape,
+  type Summary,
+  versionShape,
+} from './shapes.js';
 import { writeTar } from './tar.js';
 
 const PING_TIMEOUT_MS = 1000;
@@ -183,7 +204,8 @@ export class HttpDockerClient extends DockerClient {
 
   /** Returns what `docker save` writes, as soon as it begins. */
   saveImage(ctx: Ctx, names: string): Promise<Readable> {
-    const save = (signal: AbortSignal) => openStream(this.#docker, '/images/get', signal, { query: { names } });
+    const save = (signal: AbortSignal) =>
+      openStream(this.#docker, '/images/get', signal, { query: { names } });
     return call(ctx, 'save the image', save, null);
   }
 

@@ -71,7 +71,15 @@ export async function firstEntryOf(archive: Buffer): Promise<TarEntry | null> {
   const [first] = headers;
   if (first === undefined) return null;
   const { name, type, size, mode, uid, gid, mtime, pax } = first;
-  return { name, type, size, mode, mtime, uid: Number(pax?.['uid'] ?? uid), gid: Number(pax?.['gid'] ?? gid) };
+  return {
+    name,
+    type,
+    size,
+    mode,
+    mtime,
+    uid: Number(pax?.['uid'] ?? uid),
+    gid: Number(pax?.['gid'] ?? gid),
+  };
 }
 
 interface Extracted {

@@ -123,7 +123,8 @@ export class BackupCluster extends UndoCluster {
       engine: this.#projectEngine(node),
       projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
       hostFiles: {
-        readRegularFile: (_ctx, file, maxBytes) => Promise.resolve().then(() => this.#readFile(file, maxBytes)),
+        readRegularFile: (_ctx, file, maxBytes) =>
+          Promise.resolve().then(() => this.#readFile(file, maxBytes)),
         describeDirectory: () => Promise.resolve(stub<TarEntry>({ mode: 0o755, uid: 0, gid: 0 })),
       },
       maxHoldMs: 30_000,
@@ -227,7 +228,8 @@ export class BackupCluster extends UndoCluster {
   #readFile(file: string, maxBytes: number): RegularFile | null {
     const text = this.files.get(file);
     if (text === undefined) return null;
-    if (this.unreadable.has(file)) throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`);
+    if (this.unreadable.has(file))
+      throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`);
     const entry = stub<TarEntry>({ mode: 0o640, uid: 5, gid: 6 });
     return { entry, content: Buffer.byteLength(text) > maxBytes ? null : Buffer.from(text) };
   }

@@ -9,11 +9,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import {
-  ApiProxy,
-  type ApiProxyDeps,
-  ANSWER_TIMEOUT_MS,
-} from '../../src/cluster/docker-api/api-proxy.js';
+import { ApiProxy, type ApiProxyDeps, ANSWER_TIMEOUT_MS } from '../../src/cluster/docker-api/api-proxy.js';
 import { filtersIn } from '../../src/cluster/docker-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster/docker-api/lookup.js';
 import { type IsEmpty, ProjectLocator } from '../../src/cluster/docker-api/projects.js';

@@ -37,7 +37,7 @@ import type { ClusterExtension } from '../../cluster/extension.js';
 /** What this host's part of the cluster needs. */
 export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'records' | 'scheduling'> {
   readonly config: Config;
-  readonly engine: Pick<Engine, 'info'>;
+  readonly engine: Engine;
   readonly identity: NodeIdentity;
   readonly paths: HostPaths;
   readonly shared: SharedState;

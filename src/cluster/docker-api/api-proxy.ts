@@ -9,7 +9,13 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { Filters } from '../../docker/client.js';
 import { EngineAgent, isConnectionReset, MAX_ANSWER_BYTES, openEngine } from '../../docker/engine-call.js';
 import { HttpDockerClient, inspectionPathOf, listRequestOf } from '../../docker/http-client.js';
-import { type Collection, type Inspection, parseInspection, parseList, type Summary } from '../../docker/shapes.js';
+import {
+  type Collection,
+  type Inspection,
+  parseInspection,
+  parseList,
+  type Summary,
+} from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { type ApiVersions, closestVersion } from '../../docker/engine-api.js';
@@ -49,7 +55,7 @@ export interface HostAnswers {
 }
 
 /** What the hosts of the cluster have, and which of them did not answer. */
-export interface HostResults<Value> extends Pick<Answers, 'missing'> {
+export interface HostResults<Value> extends Pick<HostAnswers, 'missing'> {
   readonly found: readonly { readonly host: EngineHost; readonly value: Value }[];
 }
 
@@ -208,7 +214,10 @@ export class ApiProxy {
     collection: Of,
     reference: string,
   ): Promise<Inspection<Of> | null> {
-    const { status, text } = await this.ask(ctx, host, { path: inspectionPathOf(collection, reference), version: '' });
+    const { status, text } = await this.ask(ctx, host, {
+      path: inspectionPathOf(collection, reference),
+      version: '',
+    });
     return status === 200 ? parseInspection(collection, parseJson(text)) : null;
   }
 
@@ -251,11 +260,7 @@ export class ApiProxy {
   }
 
   /** Returns the answer as soon as it begins. It can still fail. */
-  async stream(
-    ctx: Ctx,
-    host: EngineHost,
-    request: EngineRequest,
-  ): Promise<IncomingMessage> {
+  async stream(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<IncomingMessage> {
     const version = await this.versionFor(ctx, host, request.version);
     const options = this.#optionsOf(ctx, host, { ...request, version });
     return unlessAborted(openHttp(send, options, request.body), ctx.signal);

@@ -29,8 +29,7 @@ export async function listContainers(
   const { query, version } = request;
   const period = await periodOf(ctx, deps, filtersIn(query));
   // The engine has the usual error for a container that does not exist.
-  if (!period)
-    return proxy.ask(ctx, proxy.own(), { path: `/containers/json?${query.toString()}`, version });
+  if (!period) return proxy.ask(ctx, proxy.own(), { path: `/containers/json?${query.toString()}`, version });
   const answers = await askForLists(ctx, proxy, request);
   const refusal = refusalIn(answers);
   if (refusal) return refusal;

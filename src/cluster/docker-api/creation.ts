@@ -47,8 +47,7 @@ export async function createObject(
     }
   }
   const project = projectOf(spec);
-  if (project === '')
-    return proxy.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
+  if (project === '') return proxy.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
   const host = await projects.find(ctx, project);
   const answer = await proxy.ask(ctx, host ?? proxy.own(), toEngine(request, body));
   // Whoever creates a volume by hand may fill it before the project starts, so it must not be replaced by an empty one.

@@ -60,7 +60,6 @@ const TIMEOUT_MS = 2000;
 /** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
 const SHORT_ID = /^[\da-f]{12}$/;
 
-
 const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
   keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
 
@@ -101,7 +100,9 @@ export class FormerContainers {
 
   /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
   async #notesOf(ctx: Ctx, host: EngineHost, container: Container): Promise<FormerContainer[]> {
-    const project = await composeProjectOf(container, (id) => this.#deps.proxy.inspect(ctx, host, 'images', id));
+    const project = await composeProjectOf(container, (id) =>
+      this.#deps.proxy.inspect(ctx, host, 'images', id),
+    );
     const spec = specOf(container);
     const byName: FormerContainer = {
       project: '',
@@ -130,7 +131,11 @@ export class FormerContainers {
   }
 
   /** Skips the plugin's own containers, and those that are gone. */
-  async *#inspectEach(ctx: Ctx, host: EngineHost, listed: readonly ContainerSummary[]): AsyncGenerator<Container> {
+  async *#inspectEach(
+    ctx: Ctx,
+    host: EngineHost,
+    listed: readonly ContainerSummary[],
+  ): AsyncGenerator<Container> {
     for (const { Id } of listed.filter((one) => !isOwnContainer(one))) {
       const container = await this.#deps.proxy.inspect(ctx, host, 'containers', Id);
       if (container) yield container;
@@ -220,9 +225,7 @@ export class FormerContainers {
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
     const answers = await this.#deps.proxy.inspectAll(ctx, 'containers', name);
     // For a name such as "db", the engine also finds a container whose ID begins like that.
-    const taken = answers.found
-      .filter(({ value }) => value.Name === `/${name}`)
-      .map(({ host }) => host.node);
+    const taken = answers.found.filter(({ value }) => value.Name === `/${name}`).map(({ host }) => host.node);
     return found.filter(({ host }) => !taken.includes(host.node));
   }
 

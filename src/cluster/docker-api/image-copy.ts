@@ -21,7 +21,7 @@ export interface ImageTransfer {
 export async function copyImage(
   ctx: Ctx,
   proxy: ApiProxy,
-  { image, from, to }: ImageCopy,
+  { image, from, to }: ImageTransfer,
   onBytes: (bytes: number) => void,
 ): Promise<string> {
   const what = `cannot copy image ${image} from host ${from.name} to host ${to.name}`;
@@ -36,7 +36,9 @@ export async function copyImage(
     return (await proxy.engineOf(ctx, to).loadImage(copying, counted)) ?? image;
   } catch (cause) {
     const isRefused = refusalOf(cause) !== undefined || hasCode(cause, 'conflict');
-    throw new AppError(isRefused ? 'conflict' : 'unavailable', `${what}: ${AppError.from(cause).message}`, { cause });
+    throw new AppError(isRefused ? 'conflict' : 'unavailable', `${what}: ${AppError.from(cause).message}`, {
+      cause,
+    });
   } finally {
     ending.abort();
   }

@@ -119,7 +119,10 @@ export class Images {
   /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
   async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
     const own = this.#proxy.own();
-    const { status } = await this.#proxy.ask(ctx, own, { path: inspectionPathOf('images', image), version: '' });
+    const { status } = await this.#proxy.ask(ctx, own, {
+      path: inspectionPathOf('images', image),
+      version: '',
+    });
     if (status !== 404) return own;
     return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
   }

@@ -93,13 +93,15 @@ async function hostsInstead(ctx: Ctx, { proxy, filesOf }: NeedsDeps, path: strin
   const others = proxy.hosts().filter((host) => host.peer !== null && !proxy.isUnavailable(host));
   if (others.length === 0 || (await filesOf(proxy.own()).kindOf(ctx, path)) !== 'missing') return [];
   const having = others.map(async (host) => {
-    const kind = await files.kindOf(withDeadline(ctx, FILE_CHECK_TIMEOUT_MS), host, path).catch(() => {
-      if (proxy.isUnavailable(host)) return 'unknown';
-      throw new AppError(
-        'unavailable',
-        `this host lacks ${path}, and host ${host.name}, which may have it, does not answer: try again, or create it here`,
-      );
-    });
+    const kind = await filesOf(host)
+      .kindOf(withDeadline(ctx, FILE_CHECK_TIMEOUT_MS), path)
+      .catch(() => {
+        if (proxy.isUnavailable(host)) return 'unknown';
+        throw new AppError(
+          'unavailable',
+          `this host lacks ${path}, and host ${host.name}, which may have it, does not answer: try again, or create it here`,
+        );
+      });
     return kind === 'file' || kind === 'directory' ? [host] : [];
   });
   return (await Promise.all(having)).flat();

@@ -172,11 +172,7 @@ async function findOptions(
 }
 
 /** The Compose files are on this host, so a path that they do not spell out is too. On another host, half of the project would start. */
-function unforeseenNeeds(
-  { proxy }: PlacementDeps,
-  { forecast }: Successors,
-  needs: readonly Need[],
-): Need[] {
+function unforeseenNeeds({ proxy }: PlacementDeps, { forecast }: Successors, needs: readonly Need[]): Need[] {
   const own = proxy.own();
   if (!forecast.isUncertain || forecast.specs.length === 0 || !needs.every((need) => has(need, own)))
     return [];

@@ -4,7 +4,16 @@ import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Filters } from '../../docker/client.js';
 import { PROJECT_LABEL } from '../../docker/containers.js';
-import { type ContainerSpec, createdShape, type Network, networkShape, type TextMap, type Volume, volumeShape, volumeSpecShape } from '../../docker/shapes.js';
+import {
+  type ContainerSpec,
+  createdShape,
+  type Network,
+  networkShape,
+  type TextMap,
+  type Volume,
+  volumeShape,
+  volumeSpecShape,
+} from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asText, parseJson } from '../../lib/json.js';

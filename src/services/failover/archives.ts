@@ -38,5 +38,7 @@ export async function isReplaceable(
   former: string | undefined,
   names: readonly string[],
 ): Promise<boolean> {
-  return (await digestOf(present)) === former && (await namesIn(present)).every((name) => names.includes(name));
+  return (
+    (await digestOf(present)) === former && (await namesIn(present)).every((name) => names.includes(name))
+  );
 }

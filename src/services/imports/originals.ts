@@ -140,7 +140,10 @@ export class Originals {
   async #moveInto(ctx: Ctx, from: string, volume: string): Promise<void> {
     const to = directoryOfVolume(volume, from);
     if ((await this.#find(ctx, volume))?.Mountpoint !== to)
-      throw new AppError('conflict', `Docker does not keep volume ${volume} in ${to}, so ${from} stays where it is`);
+      throw new AppError(
+        'conflict',
+        `Docker does not keep volume ${volume} in ${to}, so ${from} stays where it is`,
+      );
     await this.#directories.setAside(ctx, { from, to });
   }
 

@@ -108,9 +108,7 @@ async function changeSite(host: LabHost, script: string): Promise<void> {
     expect(read?.code).toBe(0);
     const { files } = JSON.parse(read!.stdout) as StandbyBundle;
     const archives = await Promise.all(files.map(({ base64 }) => readTar(Buffer.from(base64, 'base64'))));
-    expect(archives.flat()).toContainEqual(
-      expect.objectContaining({ content }),
-    );
+    expect(archives.flat()).toContainEqual(expect.objectContaining({ content }));
   });
 }
 

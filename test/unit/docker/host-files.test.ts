@@ -20,7 +20,10 @@ function filesWith(readArchive: () => Promise<Buffer>) {
 it('does not take a file that the engine could not read to its end', async () => {
   const header = writeTar([{ name: '.env', content: 'PASSWORD=secret' }]).subarray(0, 512);
   const { files } = filesWith(() => Promise.resolve(header));
-  const error = { code: 'conflict', message: 'cannot read /srv/.env completely: let root on its host read it' };
+  const error = {
+    code: 'conflict',
+    message: 'cannot read /srv/.env completely: let root on its host read it',
+  };
   await expect(files.readRegularFile(ctx, '/srv/.env', 100)).rejects.toMatchObject(error);
   await expect(files.pack(ctx, '/srv/.env')).rejects.toMatchObject(error);
 });

@@ -4,7 +4,13 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { firstEntryOf, readFilesAndLinks, readTar, writeDirectory, writeTar } from '../../../src/docker/tar.js';
+import {
+  firstEntryOf,
+  readFilesAndLinks,
+  readTar,
+  writeDirectory,
+  writeTar,
+} from '../../../src/docker/tar.js';
 
 const DAMAGED = { code: 'conflict' };
 const LONG = `größe-${'x'.repeat(150)}`;

@@ -204,7 +204,8 @@ class FileReader {
   }
 
   async #rightsOfDirectory(ctx: Ctx, directory: string) {
-    const entry = this.#directories.get(directory) ?? (await this.#deps.hostFiles.describeDirectory(ctx, directory));
+    const entry =
+      this.#directories.get(directory) ?? (await this.#deps.hostFiles.describeDirectory(ctx, directory));
     this.#directories.set(directory, entry);
     return rightsOf(entry);
   }

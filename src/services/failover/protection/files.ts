@@ -156,6 +156,8 @@ async function unmountedSecretsOf(ctx: Ctx, engine: DockerClient, { id }: SavedC
   const mounted = mounts.map(({ Destination }) => Destination);
   const isMounted = (path: string) => mounted.some((one) => `${path}/`.startsWith(`${one}/`));
   const archive = isMounted(SECRETS) ? null : await engine.readFile(ctx, id, SECRETS);
-  const paths = (archive ? await namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));
+  const paths = (archive ? await namesIn(archive) : []).map((name) =>
+    posix.join(posix.dirname(SECRETS), name),
+  );
   return paths.filter((path) => !isMounted(path));
 }

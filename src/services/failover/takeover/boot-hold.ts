@@ -86,7 +86,10 @@ export class BootHold {
     const skipped: string[] = [];
     for await (const { id, file } of this.#containers(list, 'r+')) {
       if (file === null) skipped.push(id);
-      else if (file.config['HasBeenStartedBefore'] === true && list.projects.some((one) => belongsTo(file.config, one))) {
+      else if (
+        file.config['HasBeenStartedBefore'] === true &&
+        list.projects.some((one) => belongsTo(file.config, one))
+      ) {
         const at = positionOfFlag(file);
         if (at === null) skipped.push(id);
         else await file.handle.write(CLEARED, at);
@@ -136,7 +139,10 @@ interface ConfigFile {
 }
 
 /** Without the flags, a container that a user has stopped would count as held, and the plugin would start it. */
-function hasKnownFormat({ ID, HasBeenStartedBefore, HasBeenManuallyStopped }: JsonObject, id: string): boolean {
+function hasKnownFormat(
+  { ID, HasBeenStartedBefore, HasBeenManuallyStopped }: JsonObject,
+  id: string,
+): boolean {
   const hasFlag = typeof HasBeenStartedBefore === 'boolean' || HasBeenStartedBefore === null;
   return ID === id && hasFlag && typeof HasBeenManuallyStopped === 'boolean';
 }

@@ -144,11 +144,15 @@ it.each([
       'com.docker.compose.project.working_dir': directory,
       'com.docker.compose.project.config_files': names,
     };
-    expect(await forecastFor(cluster.ctx, new HostFiles(cluster.proxy.engineOf(cluster.ctx, cluster.proxy.own()), 'helper'), { Labels })).toMatchObject(
-      {
-        specs: services.map((service) => ({ Labels: { 'com.docker.compose.service': service } })),
-        isUncertain: services.length === 0,
-      },
-    );
+    expect(
+      await forecastFor(
+        cluster.ctx,
+        new HostFiles(cluster.proxy.engineOf(cluster.ctx, cluster.proxy.own()), 'helper'),
+        { Labels },
+      ),
+    ).toMatchObject({
+      specs: services.map((service) => ({ Labels: { 'com.docker.compose.service': service } })),
+      isUncertain: services.length === 0,
+    });
   },
 );

@@ -14,9 +14,9 @@ import { createLog } from '../../../../src/log.js';
 
 /** As the engine does it: with archives. */
 const files = {
-  kindOf: (_ctx: unknown, folder: string) => Promise.resolve<PathKind>(folder.startsWith('/removed') ? 'missing' : 'directory'),
-  read: (_ctx: unknown, folder: string) =>
-    readTar(execFileSync('tar', ['-cC', folder, '.'])),
+  kindOf: (_ctx: unknown, folder: string) =>
+    Promise.resolve<PathKind>(folder.startsWith('/removed') ? 'missing' : 'directory'),
+  read: (_ctx: unknown, folder: string) => readTar(execFileSync('tar', ['-cC', folder, '.'])),
   write(_ctx: unknown, folder: string, entries: readonly (TarFile | TarLink)[]) {
     execFileSync('tar', ['-xC', folder], { input: writeTar(entries) });
     return Promise.resolve();

@@ -57,7 +57,10 @@ it('skips and reports a container whose file is damaged or missing', async () =>
 
 it.each<[string, (text: string) => string]>([
   ['has spaces', (text) => JSON.stringify(JSON.parse(text), null, 1)],
-  ['has another field with the name of the flag', (text) => text.replace('{', '{"New":{"HasBeenStartedBefore":true},')],
+  [
+    'has another field with the name of the flag',
+    (text) => text.replace('{', '{"New":{"HasBeenStartedBefore":true},'),
+  ],
   ['lacks the flag', (text) => text.replace(',"HasBeenStartedBefore":true', '')],
   ['does not say whether a user has stopped the container', (text) => text.replace('Manually', '')],
   ['has another ID', (text) => text.replace('"ID"', '"Id"')],

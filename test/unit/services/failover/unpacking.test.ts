@@ -60,7 +60,8 @@ beforeEach(() => {
       kindOf: (_ctx, _node, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
       pack: (_ctx, path) => Promise.resolve(archiveOf(path, Object.fromEntries(filesAt(path)))),
       unpack: async (_ctx, path, archive) => {
-        for (const { name, content } of await readTar(archive)) files.set(`${dirname(path)}/${name}`, content);
+        for (const { name, content } of await readTar(archive))
+          files.set(`${dirname(path)}/${name}`, content);
         written.push(path);
       },
     }),

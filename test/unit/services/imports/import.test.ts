@@ -544,7 +544,8 @@ it('refuses a local volume that Docker keeps in an unknown layout', async () => 
 
 it('leaves the original where it is if Docker keeps new volumes in another layout', async () => {
   const host = await start();
-  host.engine.mountpointOf = (name) => (name.endsWith('-original') ? `/docker/v2/${name}` : directoryOf(name));
+  host.engine.mountpointOf = (name) =>
+    name.endsWith('-original') ? `/docker/v2/${name}` : directoryOf(name);
   expect(JSON.stringify(await end(host, importShop(host)))).toContain('stays where it is');
   expect(host.engine.directories.get(directoryOf('shop_db'))).toBe('db');
   expectContainers(host, ['shop_db', 'shop_files']);
