@@ -45,3 +45,8 @@ export function isTimeout(reason: unknown): boolean {
 export function hasCode(reason: unknown, ...codes: ErrorCode[]): reason is AppError {
   return reason instanceof AppError && codes.includes(reason.code);
 }
+
+/** True if the same call may succeed later, without anybody's help. */
+export function isTemporary(reason: unknown): reason is AppError {
+  return hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded');
+}

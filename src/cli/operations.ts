@@ -67,7 +67,7 @@ async function follow(
   const operation = await waitFor(context, {
     timeoutMs,
     async poll(limitMs) {
-      const { operations } = await context.admin.get('/v1/operations', {}, limitMs);
+      const { operations } = await context.admin.get('/v1/operations', { id }, limitMs);
       const seen = operations.find((one) => one.id === id);
       if (seen) printProgress(seen);
       if (seen) onSeen?.(seen);

@@ -3,6 +3,7 @@ import type { Ctx } from '../context.js';
 import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
+import type { VolumeKey } from '../volumes/records/volume-records.js';
 import { controllerOf, isShared, withController } from '../volumes/records/volume.js';
 import { isDuplicateNode } from '../volumes/volume-errors.js';
 import type { OperationKind } from './operation.js';
@@ -13,8 +14,8 @@ export interface LostHostsDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'liveness' | 'failoverAfterMs' | 'duplicate'
 > {
-  readonly operations: Pick<Operations, 'list' | 'abandon'>;
-  readonly kinds: readonly Pick<OperationKind, 'name' | 'endsWithItsHost'>[];
+  readonly operations: Pick<Operations, 'running' | 'abandon'>;
+  readonly kinds: readonly OperationKind[];
 }
 
 /**
@@ -53,16 +54,20 @@ function nextController(deps: LostHostsDeps, volume: VolumeRecord): string | und
 async function endAbandoned(ctx: Ctx, deps: LostHostsDeps, volumes: readonly VolumeRecord[]): Promise<void> {
   const { kinds, operations, records } = deps;
   if (volumes.length === 0 || !records.nodes().some((node) => isLost(deps, node))) return;
-  const names = new Set(volumes.map(({ name }) => name));
-  const isAbandoned = ({ kind, node, state }: OperationRecord) =>
-    state === 'running' &&
-    isLost(deps, node) &&
-    kinds.some((one) => one.name === kind && one.endsWithItsHost === true);
-  for (const operation of (await operations.list(ctx)).filter(isAbandoned)) {
-    if (!names.has(operation.subject) && !operation.volumes.some(({ name }) => names.has(name))) continue;
+  const ids = new Set(volumes.map(({ id }) => id));
+  for (const operation of await operations.running(ctx)) {
+    const kind = kinds.find(({ name }) => name === operation.kind);
+    if (kind?.endsWithItsHost !== true || !isLost(deps, operation.node)) continue;
+    if (!volumesOf(kind, operation).some(({ id }) => ids.has(id))) continue;
     await operations.abandon(ctx, operation);
     ctx.log.warn({ operation: operation.id, kind: operation.kind }, 'canceled an operation of a lost host');
   }
+}
+
+function volumesOf(kind: OperationKind, { parameters, volumes }: OperationRecord): readonly VolumeKey[] {
+  const parsed = kind.parameters.safeParse(parameters);
+  const unreserved = parsed.success ? kind.unreservedVolume?.(parsed.data) : undefined;
+  return unreserved ? [unreserved, ...volumes] : volumes;
 }
 
 function isLost({ failoverAfterMs, liveness, node, records }: LostHostsDeps, other: string): boolean {

@@ -1,18 +1,30 @@
 /**
  * The contract of long work on volumes. An operation is a record in shared state and a list of steps; runner.ts runs one step at a
- * time, continues after a crash, and cancels. To add a kind of operation, see src/README.md.
+ * time, continues after a crash, and cancels. To add a kind of operation, see README.md in this folder.
  */
-import type { z } from 'zod';
+import { z } from 'zod';
 import type { Ctx } from '../context.js';
-import type { Reservation } from '../cluster/state/records.js';
+import type { AppError } from '../errors.js';
+import type { Backoff } from '../lib/retry.js';
+import type { Parent } from '../cluster/state/operation-record.js';
+import type { OperationRecord, Reservation } from '../cluster/state/records.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 
-/** Defines one kind of operation: its parameters and its steps. */
-export interface OperationKind<Parameters = unknown> {
+/** What it takes to read the records of one kind. */
+export interface KindShapes<Parameters = unknown, Checkpoint = unknown> {
   /** A noun that users read, such as `resize`. */
   readonly name: string;
   /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
   readonly parameters: z.ZodType<Parameters>;
+  /** Checks what the steps save. It is an object that starts empty, so each field is optional or has a default. */
+  readonly checkpoint?: z.ZodType<Checkpoint>;
+}
+
+/** Defines one kind of operation: its parameters and its steps. */
+export interface OperationKind<Parameters = unknown, Checkpoint = unknown> extends KindShapes<
+  Parameters,
+  Checkpoint
+> {
   /**
    * Any host may ask for it. That is safe only if its parameters and its checkpoint name nothing but objects of the cluster, such as
    * volumes: no path, image, command or container of its host. Without this, only the host that has begun it runs it (local-requests.ts).
@@ -24,32 +36,79 @@ export interface OperationKind<Parameters = unknown> {
   readonly reservesItself?: boolean;
   /** It replaces no data. So if its host is lost, another one cancels it for a volume of a shared pool. `undo` then runs late. */
   readonly endsWithItsHost?: boolean;
-  readonly steps: readonly OperationStep<Parameters>[];
-  /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */
-  undo?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
+  /** For `endsWithItsHost`: the volume that it is about, if it does not reserve that. */
+  unreservedVolume?(parameters: Parameters): VolumeKey;
+  /** Its `undo` starts while the canceled children still clean up, and calls `children.awaitEnd` itself. */
+  readonly awaitsChildrenItself?: boolean;
+  readonly steps: readonly OperationStep<Parameters, Checkpoint>[];
+  /**
+   * Removes what the steps have left, after a failure or a cancellation. It can be repeated. The runner first
+   * cancels the children, and waits for their end.
+   */
+  undo?(ctx: Ctx, operation: RunningOperation<Parameters, Checkpoint>): Promise<void>;
+  /** Which errors of `undo` are retried, without a limit. After any other, the operation ends with a remark. */
+  readonly undoRetry?: Pick<Retry<Parameters, Checkpoint>, 'on'>;
 }
 
+/** Says when the runner repeats a step that has failed. By default: after each temporary error, without a limit. */
+export interface Retry<Parameters = unknown, Checkpoint = unknown> {
+  /** Replaces `isTemporary`. Any other error fails the operation. */
+  on?(error: AppError, operation: RunningOperation<Parameters, Checkpoint>): boolean | Promise<boolean>;
+  /** The step begins at most so often. An attempt that a crash has ended counts too. */
+  readonly attempts?: number;
+  /**
+   * The step fails when its attempts have failed for so long. One that reports more progress than all before it
+   * starts that time again, and so does a restart of the plugin.
+   */
+  readonly forMs?: number;
+  /** Returns false if `forMs` does not apply to this failure, because it would not be safe to give up. */
+  mayGiveUp?(error: AppError, operation: RunningOperation<Parameters, Checkpoint>): boolean;
+  /** Returns what users read when a limit is reached, in place of the last error. */
+  describeGivingUp?(error: AppError, operation: RunningOperation<Parameters, Checkpoint>): string;
+  /** The pauses between the attempts, if they are not the usual ones. */
+  readonly backoff?: Backoff;
+}
+
+/** For a step that must succeed in the end, whatever is in its way now. */
+export const RETRY_ALWAYS: Pick<Retry, 'on'> = { on: () => true };
+export const RETRY_NEVER: Pick<Retry, 'on'> = { on: () => false };
+
 /** One step of an operation. The runner repeats it after a crash. */
-export interface OperationStep<Parameters> {
+export interface OperationStep<Parameters, Checkpoint = unknown> {
   /** Tells users what happens, such as `growing the file system`. It also identifies the step after a restart. */
   readonly name: string;
   /** From this step on, the operation cannot be canceled. */
   readonly isPointOfNoReturn?: boolean;
   /** Returns the node that continues the operation from this step on, also its `undo`. Without it, the host stays the same. */
-  runsOn?(operation: RunningOperation<Parameters>): string;
+  runsOn?(operation: RunningOperation<Parameters, Checkpoint>): string;
+  readonly retry?: Retry<Parameters, Checkpoint>;
   /**
    * Does the work. After a crash it runs again, so it must find out what is left to do. It must end soon after `ctx.signal` has
-   * aborted. The runner retries it after `unavailable`, `no_leader` and `deadline_exceeded`; any other error fails the operation.
+   * aborted.
    */
-  run(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
+  run(ctx: Ctx, operation: RunningOperation<Parameters, Checkpoint>): Promise<void>;
 }
 
 /** What a step can use. */
-export interface RunningOperation<Parameters> {
+export interface RunningOperation<Parameters, Checkpoint = unknown> {
   readonly id: string;
   readonly parameters: Parameters;
   /** The volumes that the operation has reserved. */
   readonly volumes: readonly VolumeKey[];
+  /** For `undo`: why the operation has failed. Null if it was canceled. */
+  readonly failure: string | null;
+  /** Undefined unless another operation has begun this one. */
+  readonly parent: Parent | undefined;
+  readonly children: Children;
+  /**
+   * Waits until the parent is in the step that it has named. Returns at once if there is none.
+   * @throws `conflict` if the parent ends before
+   */
+  awaitParent(ctx: Ctx): Promise<void>;
+  /** Returns any other operation when it has ended. Cancels one whose host was removed, which would never end. */
+  awaitOther(ctx: Ctx, id: string, onChange?: OnChange): Promise<OperationRecord>;
+  /** True if the `attempts` of the current step allow no further one. */
+  isLastAttempt(): boolean;
   /**
    * Changes how the operation holds its volumes, until the next call or its end. With `mounted`, resolves when they are mounted on
    * this host. To get from `mounted` to `exclusive`, hold `none` in between.
@@ -65,12 +124,36 @@ export interface RunningOperation<Parameters> {
    * @param activity what users read in place of the name of the step, if that has several parts
    */
   reportProgress(doneBytes: number, totalBytes: number, activity?: string): void;
-  /** Returns what a step has saved last, in any process and on any host; undefined if none has. Check it, as it is stored as JSON. */
-  checkpoint(): unknown;
-  /** Replaces the checkpoint. It must be small, and must not contain secrets. */
-  saveCheckpoint(ctx: Ctx, checkpoint: unknown): Promise<void>;
+  /** Returns what the steps have saved, in any process and on any host. */
+  checkpoint(): Checkpoint;
+  /** Changes these fields of the checkpoint. It must be small, and must not contain secrets. */
+  saveCheckpoint(ctx: Ctx, changes: Partial<Checkpoint>): Promise<void>;
   /** Records what the user should know about the result. */
   remark(ctx: Ctx, text: string): Promise<void>;
+}
+
+/** Gets the record of an awaited operation while that runs. It can throw to end the wait. */
+export type OnChange = (now: OperationRecord) => void;
+
+/** The operations that an operation has begun. It gives each a name, and each name has at most one child. */
+export interface Children {
+  /**
+   * Returns the child with this name, running or ended. Calls `begin` only if there is none.
+   * @param begin passes `parent` on to `Operations.begin`, or returns null if there is nothing to do
+   */
+  begin(
+    ctx: Ctx,
+    name: string,
+    begin: (parent: Parent) => Promise<OperationRecord | null>,
+  ): Promise<OperationRecord | null>;
+  /**
+   * Waits until each of these children has succeeded or is in `step`, and reports the sum of their progress.
+   * Skips a name without a child.
+   * @throws `conflict` with the error of the first that fails or is canceled
+   */
+  awaitSuccess(ctx: Ctx, names: readonly string[], step?: string): Promise<void>;
+  /** Waits until no child runs, however they end. */
+  awaitEnd(ctx: Ctx, onChange?: OnChange): Promise<void>;
 }
 
 /** Asks for a new operation. */
@@ -82,4 +165,26 @@ export interface OperationRequest<Parameters> {
   /** The node that begins it. */
   readonly node: string;
   readonly parameters: Parameters;
+  readonly parent?: Parent | undefined;
+}
+
+const noCheckpoint = z.object({});
+
+/** Reads the checkpoint of an operation of this kind. After its end, that is its result. */
+export function checkpointOf<Checkpoint>(
+  kind: Pick<KindShapes<unknown, Checkpoint>, 'checkpoint'>,
+  { checkpoint }: OperationRecord,
+): Checkpoint {
+  // The cast: a kind without a shape has the type `unknown`.
+  return (kind.checkpoint ?? noCheckpoint).parse(checkpoint ?? {}) as Checkpoint;
+}
+
+/** True until the operation has ended and has cleaned up. */
+export function isUnfinished({ state, ending }: OperationRecord): boolean {
+  return state === 'running' || ending !== null;
+}
+
+/** True while more steps may run. */
+export function isAdvancing({ state, ending }: OperationRecord): boolean {
+  return state === 'running' && ending === null;
 }

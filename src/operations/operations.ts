@@ -1,17 +1,25 @@
 /** Begins, lists and cancels operations, from any host. It only records them: runner.ts of their host does the work. */
 import type { Ctx } from '../context.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { InterruptiblePause } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
 import { newOperationRecord } from '../cluster/state/operation-record.js';
 import { type OperationRecord, records } from '../cluster/state/records.js';
-import { type Entry, putEntries, type State } from '../cluster/state/state.js';
-import { unchanged, maxOperations } from '../cluster/state/transaction.js';
+import { changesOf, type Comparison, type Entry, type State } from '../cluster/state/state.js';
+import { unchanged } from '../cluster/state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
 import type { LocalRequests } from './local-requests.js';
-import type { OperationKind, OperationRequest } from './operation.js';
+import {
+  isAdvancing,
+  isUnfinished,
+  type KindShapes,
+  type OnChange,
+  type OperationKind,
+  type OperationRequest,
+} from './operation.js';
+import { ResultExpiry } from './results.js';
 
 /** Where the records of operations and volumes are. */
 export interface OperationsDeps {
@@ -27,8 +35,9 @@ export interface AwaitedStep {
   readonly step?: string | undefined;
 }
 
-/** This many ended operations stay in shared state. */
-const KEPT = 50;
+/** The record of an operation whose kind is known. */
+export type OperationWith<Parameters> = OperationRecord & { readonly parameters: Parameters };
+
 /** A watch reports each change. This only limits the wait if the watch is broken. */
 const RECHECK_MS = 5000;
 
@@ -37,39 +46,79 @@ export class Operations {
   readonly #deps: OperationsDeps;
   /** The record that this process has read or written last. A change tries it first, and its transaction finds out if it is outdated. */
   #last: Entry | null = null;
+  readonly #expiry: ResultExpiry;
 
   constructor(deps: OperationsDeps) {
     this.#deps = deps;
+    this.#expiry = new ResultExpiry(deps.state);
   }
 
   /**
    * Records a new operation, and returns before it has run.
    * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it and this kind
-   * does not queue
+   * does not queue; `conflict` if its parent has failed or was canceled
    */
   async begin<Parameters>(
     ctx: Ctx,
     kind: OperationKind<Parameters>,
     request: OperationRequest<Parameters>,
   ): Promise<OperationRecord> {
+    const { parent } = request;
     const operation = newOperationRecord({
       kind: kind.name,
       subject: request.subject,
       volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name, kind))),
       node: request.node,
       parameters: request.parameters,
+      parent,
     });
+    const conditions: Comparison[] = [{ key: keys.operationResult(operation.id), absent: true }];
+    if (parent) conditions.push(await this.#whileAdvancing(ctx, parent.id));
     if (!kind.isForAnyHost) await this.#deps.localRequests.add(operation);
-    if (await this.#write(ctx, operation, null)) return operation;
-    return this.begin(ctx, kind, request);
+    if (await this.#write(ctx, operation, null, conditions)) return operation;
+    // An earlier attempt of the parent may have written the child just now.
+    return (parent && (await this.find(ctx, operation.id))) ?? this.begin(ctx, kind, request);
   }
 
-  /** Returns the operations of all hosts, the oldest first. */
-  async list(ctx: Ctx): Promise<OperationRecord[]> {
-    const { entries } = await this.#deps.state.range(ctx, keys.operations);
-    return records.operation.decodeAll(
-      entries.toSorted((one, other) => one.createRevision - other.createRevision),
-    );
+  /** Returns the operations that run on any host, the oldest first. */
+  async running(ctx: Ctx): Promise<OperationRecord[]> {
+    return (await this.#unfinished(ctx)).filter(({ state }) => state === 'running');
+  }
+
+  /** Returns the running operations of one kind, for a command that follows the one that it repeats. */
+  async runningOf<Parameters>(
+    ctx: Ctx,
+    kind: Pick<KindShapes<Parameters>, 'name' | 'parameters'>,
+  ): Promise<OperationWith<Parameters>[]> {
+    return (await this.running(ctx)).flatMap((operation) => {
+      if (operation.kind !== kind.name) return [];
+      const parsed = kind.parameters.safeParse(operation.parameters);
+      return parsed.success ? { ...operation, parameters: parsed.data } : [];
+    });
+  }
+
+  async runningChildren(ctx: Ctx, id: string): Promise<OperationRecord[]> {
+    return (await this.running(ctx)).filter(({ parent }) => parent?.id === id);
+  }
+
+  /**
+   * Returns the results in the order of their end, and then the unfinished operations in the order of their start.
+   * It reads all results, so prefer `running`.
+   * @param mostResults leaves the older ones out
+   */
+  async list(ctx: Ctx, mostResults = Infinity): Promise<OperationRecord[]> {
+    const entries = oldestFirst((await this.#deps.state.range(ctx, keys.operations)).entries);
+    const below = (prefix: string) => entries.filter(({ key }) => key.startsWith(prefix));
+    return records.operation.decodeAll([
+      ...below(keys.operationResults).slice(-mostResults),
+      ...below(keys.unfinishedOperations),
+    ]);
+  }
+
+  /** Like `get`, but returns null if the operation does not exist. */
+  async find(ctx: Ctx, id: string): Promise<OperationRecord | null> {
+    const entry = await this.#findEntry(ctx, id);
+    return entry && records.operation.decode(entry.key, entry.value);
   }
 
   /**
@@ -86,21 +135,19 @@ export class Operations {
    * @param onChange gets the record while the operation runs
    * @throws `not_found`; the reason of the signal
    */
-  awaitEnd(ctx: Ctx, id: string, onChange?: (now: OperationRecord) => void): Promise<OperationRecord> {
+  awaitEnd(ctx: Ctx, id: string, onChange?: OnChange): Promise<OperationRecord> {
     return this.awaitStep(ctx, { id }, onChange);
   }
 
   /** Like `awaitEnd`, but also returns while the operation is in that step, unless it is cleaning up. */
-  async awaitStep(
-    ctx: Ctx,
-    { id, step }: AwaitedStep,
-    onChange?: (now: OperationRecord) => void,
-  ): Promise<OperationRecord> {
+  async awaitStep(ctx: Ctx, { id, step }: AwaitedStep, onChange?: OnChange): Promise<OperationRecord> {
     const key = keys.operation(id);
     const change = new InterruptiblePause();
-    const reported: Entry[] = [];
+    const reported: (Entry | null)[] = [];
     const watch = this.#deps.state.watch(key, (event) => {
-      reported.push(...putEntries(event).filter((entry) => entry.key === key));
+      // The end of the operation deletes this key. The loop then reads the result.
+      if (event.type === 'snapshot') reported.length = 0;
+      for (const { name, entry } of changesOf(event)) if (name === key) reported.push(entry);
       change.request();
     });
     try {
@@ -124,21 +171,26 @@ export class Operations {
    */
   async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
     // An operation without a record cannot free its volumes itself after a restart.
-    if ((await this.#deps.state.get(ctx, keys.operation(id))) === null) await this.freeVolumes(ctx, id);
+    if ((await this.#findEntry(ctx, id)) === null) await this.freeVolumes(ctx, id);
     const operation = await this.get(ctx, id);
     if (operation.state === 'running' && !this.#deps.records.isOfCluster(operation.node))
-      return this.end(ctx, operation, 'canceled');
+      return this.#endWithoutHost(ctx, operation);
     return this.change(ctx, id, (now) => {
       rejectUnlessCancelable(now);
       return { ...now, ending: now.ending ?? 'canceled' };
     });
   }
 
+  /** Cancels the children of an operation where that is still possible. It does not wait for their end. */
+  async cancelChildren(ctx: Ctx, id: string): Promise<void> {
+    for (const child of await this.runningChildren(ctx, id))
+      await this.cancel(ctx, child.id).catch(unlessOver);
+  }
+
   /** Ends the operations of a lost host that has just been removed from the cluster. Nobody else would end them. */
   async endAllOf(ctx: Ctx, node: string): Promise<void> {
-    for (const operation of await this.list(ctx))
-      if (operation.state === 'running' && operation.node === node)
-        await this.end(ctx, operation, 'canceled');
+    for (const operation of await this.#unfinished(ctx))
+      if (operation.node === node) await this.#endWithoutHost(ctx, operation);
   }
 
   /** Cancels an operation without its host, which is lost. `ending` stays set until that host has returned, and has cleaned up. */
@@ -174,8 +226,8 @@ export class Operations {
       if (now.state !== 'running') return { ...now, ending: null };
       return { ...now, state, ending: null, endedAt, error: state === 'failed' ? now.error : '' };
     });
-    // The end of the next operation makes up for a failure.
-    await this.#forgetOld(ctx, id).catch(() => undefined);
+    // A later sweep makes up for a failure.
+    await this.#expiry.sweep(ctx).catch(() => undefined);
     return ended;
   }
 
@@ -207,9 +259,36 @@ export class Operations {
     return { name, id: volume.id };
   }
 
-  async #entry(ctx: Ctx, id: string): Promise<Entry> {
-    const entry = await this.#deps.state.get(ctx, keys.operation(id));
+  /** The end comes first, so that the operation can begin no further child. */
+  async #endWithoutHost(ctx: Ctx, operation: OperationRecord): Promise<OperationRecord> {
+    const ended = await this.end(ctx, operation, 'canceled');
+    await this.cancelChildren(ctx, operation.id);
+    return ended;
+  }
+
+  /** A parent that cleans up must see all of its children, so even a late write may not add one. */
+  async #whileAdvancing(ctx: Ctx, parentId: string): Promise<Comparison> {
+    const entry = await this.#entry(ctx, parentId);
+    if (isAdvancing(records.operation.decode(entry.key, entry.value))) return unchanged(entry.key, entry);
+    throw new AppError('conflict', `operation ${parentId} has ended, so it cannot begin another one`);
+  }
+
+  async #unfinished(ctx: Ctx): Promise<OperationRecord[]> {
+    const { entries } = await this.#deps.state.range(ctx, keys.unfinishedOperations);
+    return records.operation.decodeAll(oldestFirst(entries));
+  }
+
+  /** In this order, the two reads cannot miss an operation that ends between them. */
+  async #findEntry(ctx: Ctx, id: string): Promise<Entry | null> {
+    const { state } = this.#deps;
+    const entry =
+      (await state.get(ctx, keys.operation(id))) ?? (await state.get(ctx, keys.operationResult(id)));
     this.#last = entry;
+    return entry;
+  }
+
+  async #entry(ctx: Ctx, id: string): Promise<Entry> {
+    const entry = await this.#findEntry(ctx, id);
     if (entry) return entry;
     throw new AppError(
       'not_found',
@@ -217,29 +296,36 @@ export class Operations {
     );
   }
 
-  async #write(ctx: Ctx, operation: OperationRecord, before: Entry | null): Promise<boolean> {
-    const key = keys.operation(operation.id);
+  /** Moves the record to the results in the write that finishes the operation. */
+  async #write(
+    ctx: Ctx,
+    operation: OperationRecord,
+    before: Entry | null,
+    conditions: readonly Comparison[] = [],
+  ): Promise<boolean> {
+    const key = isUnfinished(operation) ? keys.operation(operation.id) : keys.operationResult(operation.id);
+    const formerKey = before?.key ?? key;
     const value = records.operation.encode(operation);
     this.#last = null;
     const result = await this.#deps.state.transact(ctx, {
-      if: [unchanged(key, before)],
-      then: [{ put: key, value }],
+      if: [unchanged(formerKey, before), ...conditions],
+      then: [{ put: key, value }, ...(formerKey === key ? [] : [{ delete: formerKey }])],
     });
     if (!result.ok) return false;
     const { revision } = result;
     this.#last = { key, value, createRevision: before?.createRevision ?? revision, modRevision: revision };
     return true;
   }
+}
 
-  /** Spares the operation that has just ended, whatever the clock of its host says: somebody may be waiting for its result. */
-  async #forgetOld(ctx: Ctx, newest: string): Promise<void> {
-    const ended = (await this.list(ctx)).filter(({ id, state }) => state !== 'running' && id !== newest);
-    const old = ended
-      .toSorted((one, other) => ((one.endedAt ?? '') < (other.endedAt ?? '') ? -1 : 1))
-      .slice(0, -KEPT);
-    const then = old.slice(0, maxOperations).map(({ id }) => ({ delete: keys.operation(id) }));
-    if (then.length > 0) await this.#deps.state.transact(ctx, { if: [], then });
-  }
+/** Ignores that an operation has ended, no longer exists, or can no longer be canceled. */
+export function unlessOver(reason: unknown): undefined {
+  if (hasCode(reason, 'not_found', 'conflict')) return undefined;
+  throw reason;
+}
+
+function oldestFirst(entries: readonly Entry[]): Entry[] {
+  return entries.toSorted((one, other) => one.createRevision - other.createRevision);
 }
 
 function rejectUnlessCancelable({ kind, subject, state, canCancel }: OperationRecord): void {

@@ -16,7 +16,7 @@ import { describeGrowth, mustFileSystemGrow, withWantedSize } from '../volumes/r
 import { isUnavailable } from '../volumes/records/liveness.js';
 import { activeReplica, poolOf, replicaOf, storingNode, withController } from '../volumes/records/volume.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
-import type { OperationKind, RunningOperation } from './operation.js';
+import { type OperationKind, RETRY_NEVER, type RunningOperation } from './operation.js';
 import type { Operations } from './operations.js';
 
 /** What a resize works with. */
@@ -42,7 +42,8 @@ export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
     isForAnyHost: true,
     parameters: z.object({ sizeBytes: z.int().positive().max(sizeLimits.maxBytes) }),
     steps: [
-      { name: 'checking the data', run: (_ctx, resize) => check(deps, resize) },
+      // Only the user can bring missing data back.
+      { name: 'checking the data', retry: RETRY_NEVER, run: (_ctx, resize) => check(deps, resize) },
       {
         name: 'extending the data',
         isPointOfNoReturn: true,
@@ -109,12 +110,7 @@ async function check(deps: ResizeDeps, resize: Resize): Promise<void> {
   const volume = volumeOf(deps, resize);
   // Another resize may have ended since the request.
   rejectIfSmaller(volume, resize.parameters.sizeBytes);
-  await poolOf(deps.pools, volume)
-    .verify(replicaOf(volume))
-    .catch((cause: unknown) => {
-      // Not `unavailable`: only the user can bring the data back, so a retry would wait for ever.
-      throw new AppError('conflict', AppError.from(cause).message, { cause });
-    });
+  await poolOf(deps.pools, volume).verify(replicaOf(volume));
 }
 
 async function extendData(ctx: Ctx, deps: ResizeDeps, resize: Resize): Promise<void> {

@@ -9,22 +9,33 @@
  *   has ended.
  * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
  * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
+ * - An operation that fails or is canceled first cancels its children. Its `undo` runs after their end, unless it
+ *   `awaitsChildrenItself`.
  * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
  */
 import type { Ctx } from '../context.js';
-import { hasCode, AppError } from '../errors.js';
+import { hasCode, AppError, isTemporary } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { backoffMs, createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
 import { records, type OperationRecord, type Reservation } from '../cluster/state/records.js';
-import { type State, putEntries } from '../cluster/state/state.js';
+import { type Entry, type State, putEntries } from '../cluster/state/state.js';
 import type { VolumeKey, VolumeRecords } from '../volumes/records/volume-records.js';
 import { ReservedError } from '../volumes/volume-errors.js';
+import { awaitParent, ChildOperations, follow } from './children.js';
 import { type LocalRequests, UnrequestedError } from './local-requests.js';
-import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
+import {
+  checkpointOf,
+  isAdvancing,
+  isUnfinished,
+  type OperationKind,
+  type OperationStep,
+  type RunningOperation,
+} from './operation.js';
 import type { Operations } from './operations.js';
+import { Attempts, defaultVerdict, type Verdict } from './retries.js';
 import type { OwnEvents } from '../docker/own-events.js';
 
 /** What is needed to run the operations of this host. */
@@ -32,13 +43,15 @@ export interface RunnerDeps {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'watch'>;
-  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve'>;
+  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve' | 'current' | 'isOfCluster'>;
   readonly operations: Operations;
   readonly localRequests: LocalRequests;
   readonly events: Pick<OwnEvents, 'note'>;
   readonly kinds: readonly OperationKind[];
   /** Brings the volume with this name to its requested state on this host. */
   readonly converge: (ctx: Ctx, volume: string) => Promise<void>;
+  /** Shortens the pauses between attempts, for tests. */
+  readonly longestPauseMs?: number;
 }
 
 const PROGRESS_MS = 1000;
@@ -50,7 +63,10 @@ const RETRY = { minMs: 500, maxMs: 30_000 };
 export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   const runs = new Map<string, Run>();
   const watch = deps.state.watch(keys.operations, (event) => {
-    const changed = records.operation.decodeAll(putEntries(event));
+    // A result matters only if this host still runs its operation, which somebody else has ended then.
+    const isRelevant = ({ key }: Entry) =>
+      !key.startsWith(keys.operationResults) || runs.has(key.slice(keys.operationResults.length));
+    const changed = records.operation.decodeAll(putEntries(event).filter(isRelevant));
     if (event.type === 'snapshot') {
       const unfinished = changed.filter(isUnfinished).map(({ id }) => id);
       deps.localRequests.removeAllExcept(unfinished).catch((err: unknown) => {
@@ -73,18 +89,32 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   });
 }
 
+/** Ends an attempt whose failure is recorded. It hides the code of that failure, which may be `not_found`. */
+class RetryLater extends Error {
+  readonly pauseMs: number | undefined;
+
+  constructor({ message, pauseMs }: Omit<Verdict, 'isFinal'>) {
+    super(message);
+    this.pauseMs = pauseMs;
+  }
+}
+
 /** One operation, from where its record says that it is to its end. */
 class Run {
   readonly #deps: RunnerDeps;
   readonly #begun: OperationRecord;
+  readonly #children: ChildOperations;
   readonly #interruption = new AbortController();
   /** What the current step has reported, and the record does not have yet. */
   #progress: OperationRecord['progress'] = null;
+  /** Those of the current step. */
+  #attempts: Attempts | null = null;
   #nextChange = Promise.withResolvers<undefined>();
 
   constructor(deps: RunnerDeps, operation: OperationRecord) {
     this.#deps = deps;
     this.#begun = operation;
+    this.#children = new ChildOperations(deps, operation.id, this.#reportProgress);
   }
 
   /** Ends the current step. */
@@ -102,6 +132,7 @@ class Run {
     const { id, kind, subject } = this.#begun;
     const backoff = createBackoff(RETRY);
     while (!ctx.signal.aborted) {
+      let pauseMs = backoff.nextMs();
       try {
         const { state, error } = await this.#follow(ctx);
         // Another host may have ended it. Do not wait: until this returns, a record that is restored gets no new run.
@@ -112,11 +143,15 @@ class Run {
         return;
       } catch (err) {
         if (hasCode(err, 'not_found') && (await this.#endWithoutRecord(ctx))) return;
+        if (err instanceof RetryLater) pauseMs = err.pauseMs ?? pauseMs;
         ctx.log.debug({ operation: id, err }, 'the operation cannot continue yet: retrying');
       }
       // A cancellation ends one pause.
       const { signal } = this.#interruption;
-      await sleep(backoff.nextMs(), signal.aborted ? ctx.signal : AbortSignal.any([ctx.signal, signal]));
+      await sleep(
+        Math.min(pauseMs, this.#deps.longestPauseMs ?? Infinity),
+        signal.aborted ? ctx.signal : AbortSignal.any([ctx.signal, signal]),
+      );
     }
   }
 
@@ -170,68 +205,94 @@ class Run {
       for (const step of remainingSteps(kind, operation)) {
         const entered = await this.#change(life, (now) => enter(now, step, running));
         if (!isAdvancing(entered) || entered.node !== this.#deps.node) return entered;
+        if (this.#attempts?.step !== step.name) this.#attempts = new Attempts(step.name, step.retry);
+        const attempts = this.#attempts;
+        attempts.begin(kind.name, entered.attempts);
         await failPoint(`before ${kind.name}: ${step.name}`);
-        await this.#withProgress(life, () => step.run(ctx, running));
+        const verdict = await this.#withProgress(life, () => step.run(ctx, running)).then(
+          () => null,
+          (reason: unknown) => attempts.judge(AppError.from(reason), running),
+        );
+        // Not awaited: the clause below must not judge a failure to record this one.
+        if (verdict) return this.#recordFailure(life, verdict);
         await failPoint(`after ${kind.name}: ${step.name}`);
       }
     } catch (reason) {
       life.signal.throwIfAborted();
-      return this.#recordError(life, AppError.from(reason));
+      return this.#recordFailure(life, defaultVerdict(reason));
     }
     return this.#change(life, (now) =>
       isAdvancing(now) ? { ...now, ending: 'succeeded', canCancel: false } : now,
     );
   }
 
-  /** Rejects with the error if the step may succeed later. */
-  async #recordError(ctx: Ctx, error: AppError): Promise<OperationRecord> {
-    const isFinal = !isTemporary(error);
-    const change = (now: OperationRecord): OperationRecord =>
-      isAdvancing(now) ? { ...now, error: error.message, ending: isFinal ? 'failed' : null } : now;
-    const operation = await this.#change(ctx, change);
-    if (isAdvancing(operation)) throw error;
+  /** Rejects if the step is to be retried. */
+  async #recordFailure(ctx: Ctx, verdict: Verdict): Promise<OperationRecord> {
+    ctx.signal.throwIfAborted();
+    const { message: error, isFinal } = verdict;
+    const operation = await this.#change(ctx, (now) =>
+      isAdvancing(now) ? { ...now, error, ending: isFinal ? 'failed' : null } : now,
+    );
+    if (isAdvancing(operation)) throw new RetryLater(verdict);
     return operation;
   }
 
   /** An `undo` that cannot succeed must not keep the volumes reserved for ever. */
   async #undo(ctx: Ctx, operation: OperationRecord): Promise<void> {
     if (operation.step === '') return;
+    await this.#endChildren(ctx);
+    let prepared: Prepared | undefined;
     try {
-      const { kind, running } = await this.#prepare(operation);
-      await kind.undo?.(ctx, running);
+      prepared = await this.#prepare(operation);
+      await prepared.kind.undo?.(ctx, prepared.running);
     } catch (reason) {
       ctx.signal.throwIfAborted();
       // No step has run, or an earlier attempt has cleaned up.
       if (reason instanceof UnrequestedError) return;
       const error = AppError.from(reason);
       await this.#change(ctx, (now) => ({ ...now, remark: `cannot clean up: ${error.message}` }));
-      if (isTemporary(error)) throw error;
+      const isRetried = prepared?.kind.undoRetry?.on?.(error, prepared.running) ?? isTemporary(error);
+      if (await isRetried) throw new RetryLater(error);
     }
   }
 
+  async #endChildren(ctx: Ctx): Promise<void> {
+    const { id, kind } = this.#begun;
+    await this.#deps.operations.cancelChildren(ctx, id);
+    if (this.#deps.kinds.find(({ name }) => name === kind)?.awaitsChildrenItself !== true)
+      await this.#children.awaitEnd(ctx);
+  }
+
   async #prepare(operation: OperationRecord): Promise<Prepared> {
-    const { id, kind: name, volumes, checkpoint } = operation;
+    const { id, kind: name, volumes, parent, ending, error } = operation;
     const kind = this.#deps.kinds.find((one) => one.name === name);
     if (!kind)
       throw new AppError('conflict', `the plugin on its host cannot run a ${name}: upgrade it there`);
     const parameters = kind.isForAnyHost
       ? operation.parameters
       : await this.#deps.localRequests.parametersOf(operation);
-    let saved = checkpoint;
+    let saved = checkpointOf(kind, operation);
     const running: RunningOperation<unknown> = {
       id,
       volumes,
       parameters: kind.parameters.parse(parameters),
+      failure: ending === 'failed' ? error : null,
+      parent,
+      children: this.#children,
+      awaitParent: (ctx) => awaitParent(ctx, this.#deps, operation),
+      awaitOther: (ctx, other, onChange) => follow(ctx, this.#deps, { id: other }, onChange),
+      isLastAttempt: () => this.#attempts?.isLast ?? false,
       hold: (ctx, hold) => this.#hold(ctx, hold),
       reserve: (ctx) => this.#reserveWhenFree(ctx, kind),
       release: (ctx) => this.#release(ctx, volumes),
-      reportProgress: (doneBytes, totalBytes, activity) => {
-        this.#progress = { doneBytes, totalBytes, ...(activity !== undefined && { activity }) };
-      },
+      reportProgress: this.#reportProgress,
       checkpoint: () => saved,
-      saveCheckpoint: async (ctx, next) => {
-        await this.#change(ctx, (now) => ({ ...now, checkpoint: next }));
-        saved = next;
+      saveCheckpoint: async (ctx, changes) => {
+        const changed = await this.#change(ctx, (now) => ({
+          ...now,
+          checkpoint: Object.assign({}, now.checkpoint, changes),
+        }));
+        saved = checkpointOf(kind, changed);
       },
       remark: async (ctx, remark) => {
         await this.#change(ctx, (now) => ({ ...now, remark }));
@@ -290,6 +351,11 @@ class Run {
     for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, this.#begun.id);
   }
 
+  readonly #reportProgress = (doneBytes: number, totalBytes: number, activity?: string): void => {
+    this.#progress = { doneBytes, totalBytes, ...(activity !== undefined && { activity }) };
+    this.#attempts?.noteProgress(doneBytes);
+  };
+
   /** Records the progress that the step reports while it runs. */
   async #withProgress(life: Ctx, step: () => Promise<void>): Promise<void> {
     const ended = new AbortController();
@@ -323,18 +389,6 @@ interface Prepared {
   readonly running: RunningOperation<unknown>;
 }
 
-function isUnfinished({ state, ending }: OperationRecord): boolean {
-  return state === 'running' || ending !== null;
-}
-
-function isAdvancing({ state, ending }: OperationRecord): boolean {
-  return state === 'running' && ending === null;
-}
-
-function isTemporary(error: AppError): boolean {
-  return ['unavailable', 'no_leader', 'deadline_exceeded'].includes(error.code);
-}
-
 function remainingSteps(
   { name, steps }: OperationKind,
   { step }: OperationRecord,
@@ -356,5 +410,8 @@ function enter(
   if (!isAdvancing(now)) return now;
   const { name, isPointOfNoReturn = false } = step;
   const entered = { ...now, step: name, canCancel: now.canCancel && !isPointOfNoReturn, progress: null };
-  return now.step === name ? entered : { ...entered, error: '', node: step.runsOn?.(running) ?? now.node };
+  if (now.step === name) return { ...entered, attempts: now.attempts + 1 };
+  const node = step.runsOn?.(running) ?? now.node;
+  // Another host enters the step once more, and that is its first attempt.
+  return { ...entered, error: '', node, attempts: node === now.node ? 1 : 0 };
 }

@@ -9,7 +9,6 @@ import { decodeValue, encodeValue } from '../../src/cluster/link/protocol.js';
 import { Routes } from '../../src/cluster/link/routes.js';
 import { COPIED, MOVE, type Moves } from '../../src/services/moves/moves.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import type { Operations } from '../../src/operations/operations.js';
 import type { ProjectDeps } from '../../src/services/projects/deps.js';
 import { ProjectMoves } from '../../src/services/projects/move/project-moves.js';
 import type { ProjectHosts } from '../../src/services/projects/sending/project-hosts.js';
@@ -28,10 +27,7 @@ export type Node = (typeof NODES)[number];
 /** Stands for the content of a directory that is too large to copy. */
 export const LARGE = 'more than 1 MiB';
 
-const moveShape = z.object({
-  node: z.string(),
-  after: z.object({ id: z.string(), step: z.string().optional() }),
-});
+const moveShape = z.object({ node: z.string() });
 
 export class ProjectCluster {
   readonly memory = createMemoryState();
@@ -119,18 +115,12 @@ export class ProjectCluster {
   }
 
   #kindsOf(node: Node, deps: ProjectDeps, { records: known, liveness }: VolumeDeps): OperationKind[] {
-    const kind = this.#moveKind(deps.operations);
+    const kind = this.#moveKind();
     const moves: Moves = {
-      begin: async (caller, { volume, node: to = '', after }) => {
+      begin: async (caller, { volume, node: to = '', parent }) => {
         if (this.refusal !== null) throw new AppError('unavailable', this.refusal);
-        const running = (await deps.operations.list(caller)).find(
-          (one) => one.subject === volume && one.state === 'running',
-        );
-        const parameters = moveShape.parse({ node: to, after });
-        return (
-          running ??
-          deps.operations.begin(caller, kind, { subject: volume, volumes: [volume], node, parameters })
-        );
+        const request = { subject: volume, volumes: [volume], node, parameters: { node: to }, parent };
+        return await deps.operations.begin(caller, kind, request);
       },
     };
     const given = {
@@ -151,7 +141,7 @@ export class ProjectCluster {
     return [kind, ...service.kinds];
   }
 
-  #moveKind(operations: Operations): OperationKind<z.infer<typeof moveShape>> {
+  #moveKind(): OperationKind<z.infer<typeof moveShape>> {
     const pass = async ({ signal }: Ctx, which: 'first' | 'last', volume: string) => {
       await this.inPass(which, volume, signal);
       signal.throwIfAborted();
@@ -165,10 +155,10 @@ export class ProjectCluster {
         { name: 'copying', run: (caller, { volumes }) => pass(caller, 'first', volumes[0]!.name) },
         {
           name: COPIED,
-          run: async (caller, { parameters: { after, node }, volumes }) => {
-            const { name } = volumes[0]!;
-            if ((await operations.awaitStep(caller, after)).state !== 'running')
-              throw new AppError('conflict', 'ended');
+          run: async (caller, move) => {
+            const { node } = move.parameters;
+            const { name } = move.volumes[0]!;
+            await move.awaitParent(caller);
             if (NODES.some((one) => this[one].engine.usersOf(name).length > 0))
               throw new AppError('in_use', 'in use');
             await pass(caller, 'last', name);

@@ -68,7 +68,6 @@ const labelShape = z.object({
   name: z.string(),
   project: z.string(),
   from: z.string().optional(),
-  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
 });
 
 interface FakeSnapshot {
@@ -114,7 +113,7 @@ export class ProjectHost {
     this.host.changed = { trashKeepMs: 3_600_000 };
     this.host.users = (volume) => this.engine.usersOf(volume);
     this.host.kinds = (deps, { operations }) => {
-      const kind = this.#volumeKind(operations);
+      const kind = this.#volumeKind();
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
       const projectDeps = this.#depsOf(deps, operations, kind);
       this.service = new ProjectService(projectDeps);
@@ -224,7 +223,7 @@ export class ProjectHost {
   }
 
   /** Takes a snapshot of all its volumes, or with `from` rolls them back. */
-  #volumeKind(operations: Operations): OperationKind<z.infer<typeof labelShape>> {
+  #volumeKind(): OperationKind<z.infer<typeof labelShape>> {
     return {
       name: 'work',
       parameters: labelShape,
@@ -237,8 +236,10 @@ export class ProjectHost {
         },
         {
           name: PREPARED,
-          run: async (caller, { id, volumes, parameters: { name, project, from, after } }) => {
-            if (after) await operations.awaitStep(caller, after);
+          run: async (caller, operation) => {
+            const { id, volumes, parameters } = operation;
+            const { name, project, from } = parameters;
+            await operation.awaitParent(caller);
             await this.beforeVolumeWork();
             for (const { name: volume } of volumes) {
               const all = this.snapshots.get(volume) ?? [];
@@ -293,8 +294,8 @@ export class ProjectHost {
           all('data').length < this.room
             ? Promise.resolve()
             : Promise.reject(new ShortageError('no room', 'default', this.missingBytes)),
-        begin: (caller, { subject, volumes, name = '', project = '' }) =>
-          operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project } }),
+        begin: (caller, { subject, volumes, name = '', project = '', parent }) =>
+          operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project }, parent }),
         list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),
         remove: (_ctx, volume, name) => {
           this.snapshots.set(
@@ -304,12 +305,16 @@ export class ProjectHost {
           return Promise.resolve();
         },
       },
-      beginRollback: (caller, { subject, volumes, snapshot: from, keepAs: name = '', project = '', after }) =>
+      beginRollback: (
+        caller,
+        { subject, volumes, snapshot: from, keepAs: name = '', project = '', parent },
+      ) =>
         operations.begin(caller, kind, {
           subject,
           volumes,
           node,
-          parameters: { name, project, from, after },
+          parameters: { name, project, from },
+          parent,
         }),
       restoreVolume: (_caller, id, name) => this.restoreVolume(id, name),
       renameVolume: async (caller, volume, newName) => {

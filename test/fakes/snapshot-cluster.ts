@@ -133,7 +133,6 @@ export class SnapshotCluster {
         events,
         link,
         snapshotChanges: new SnapshotChanges(),
-        retryPausesMs: [1, 10, 100],
       };
       const snapshots = buildSnapshots(ctx, parts);
       built.resolve({ deps, snapshots });

@@ -327,6 +327,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           localRequests,
           events,
           converge,
+          longestPauseMs: 100,
         };
         startRunner(
           { ...ctx, signal: stopping.signal },

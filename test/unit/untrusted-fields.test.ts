@@ -23,12 +23,14 @@ import { records } from '../../src/cluster/state/records.js';
 import { repositoryRecord } from '../../src/services/backups/repositories/repository-record.js';
 import { stub } from '../support/stub.js';
 
+const BACKUP_FIELDS = 'repository dueAt node volumes run volume notes failures name id';
+
 /** By record or kind of operation: the text fields that are only shown, compared, or used as keys of other records. */
 const HARMLESS: Readonly<Record<string, string>> = {
   alive: 'node since boot addresses',
   pendingJoin: 'node hostname',
   attachment: 'volume node attachedAt',
-  backup: 'repository dueAt',
+  backup: BACKUP_FIELDS,
   backupDefault: 'backupSchedule backupRepository since',
   claim: 'key owner value source',
   clone: 'name',
@@ -47,27 +49,28 @@ const HARMLESS: Readonly<Record<string, string>> = {
   joinToken: 'id secretSum createdAt expiresAt attempts',
   manager: 'node doing',
   memberRestart: 'node hostname',
-  move: 'id step',
+  move: 'nodes',
   node: 'id hostname address engineVersion pluginVersion pools disk unmountedPools labels certificate host facts since volumes lost name kind cause spaces',
   nodeSettings: 'labels',
   notification: 'at reason',
-  operation: 'subject name node step activity error remark createdAt endedAt',
+  operation: 'subject child name node step activity error remark createdAt endedAt',
   peer: 'peerUrl clientUrl member cause',
   placement: 'options',
   projectEviction: 'to volumes',
   prune: 'at',
   repository: 'name id node createdAt',
-  restore: 'labels repository name lineage run project periods due source time queue schedules',
-  rollback: 'project id step',
+  restore:
+    'labels repository name lineage run project periods due source time queue schedules nodes snapshot',
+  rollback: 'project nodes replaced exchanged',
   rotation: 'id node startedAt',
   rotationProgress: 'node rotation',
-  'scheduled backup': 'repository dueAt',
+  'scheduled backup': BACKUP_FIELDS,
   sharedKey: 'key',
   sharedVolume: 'volume',
   snapshot: 'project periods',
   target: 'volume node',
   teardown: 'id cluster nodes',
-  verification: 'name id repository',
+  verification: 'name id repository time',
   volume:
     'snapshotSchedule backupSchedule backupRepository growthFailure kept formerSchedules controller importedImage kind newest newestAt at reason repository verifiedAt plannedAt lineage repositoryId updated deletedAt expiresAt why since createdAt failure',
 };
@@ -151,9 +154,12 @@ it('each text field of an operation that any host may ask for is classified', ()
   const declared = sources.flatMap(({ file, text }) =>
     (text.match(/isForAnyHost: true/g) ?? []).map(() => file),
   );
-  expect(declared.toSorted()).toEqual(Object.keys(kinds));
+  expect(declared.toSorted()).toEqual(Object.keys(kinds).toSorted());
   const all = Object.values(kinds).flat();
-  expect(all.flatMap(({ name, parameters }) => unclassified('Operations', name, parameters))).toEqual([]);
+  const found = all.flatMap(({ name, parameters, checkpoint }) =>
+    [parameters, checkpoint ?? z.object({})].flatMap((shape) => unclassified('Operations', name, shape)),
+  );
+  expect(found).toEqual([]);
 });
 
 it('each route of the link is classified', () => {

@@ -21,7 +21,7 @@ export interface OperationMessage extends Readonly<Pick<OperationRecord, Shown>>
   readonly host: string;
 }
 
-/** GET /v1/operations. The oldest is first. */
+/** GET /v1/operations. The last results in the order of their end, and then the operations that run. */
 export interface OperationsMessage {
   readonly operations: readonly OperationMessage[];
 }

@@ -9,16 +9,23 @@ import { get, remove } from '../route.js';
 
 export interface OperationRouteDeps {
   readonly ctx: Ctx;
-  readonly operations: Pick<Operations, 'list' | 'cancel'>;
+  readonly operations: Pick<Operations, 'list' | 'find' | 'cancel'>;
   readonly nameOf: NameOf;
 }
+
+/** Keeps `operation ls`, `status` and the dashboard short on a cluster with many schedules. */
+const LISTED_RESULTS = 50;
 
 export function operationRoutes({ ctx, operations, nameOf }: OperationRouteDeps) {
   return [
     get('/v1/operations', {
       isReadOnly: true,
-      async handle(): Promise<OperationsMessage> {
-        return { operations: (await operations.list(ctx)).map((operation) => messageOf(operation, nameOf)) };
+      // With an ID, it also finds a result that is too old to be listed.
+      input: z.strictObject({ id: z.string().optional() }),
+      async handle({ id }): Promise<OperationsMessage> {
+        const found =
+          id === undefined ? await operations.list(ctx, LISTED_RESULTS) : [await operations.find(ctx, id)];
+        return { operations: found.filter((one) => one !== null).map((one) => messageOf(one, nameOf)) };
       },
     }),
     // To delete an operation is to cancel it.

@@ -109,7 +109,7 @@ export async function leave(
 
 /** A host that neither stores nor uses a volume of a shared pool can still be in the middle of changing it. */
 async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
-  const { entries } = await state.range(ctx, keys.operations);
+  const { entries } = await state.range(ctx, keys.unfinishedOperations);
   const running = records.operation
     .decodeAll(entries)
     .find((one) => one.node === node && one.state === 'running');

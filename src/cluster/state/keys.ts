@@ -78,8 +78,12 @@ export const keys = {
   sharedVolume: (volumeId: string) => `${root}/shared-volumes/${volumeId}`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,
   attachments: `${root}/attachments/`,
-  /** Long work on volumes. The record stays for a while after its end, so that users can see the result. */
-  operation: (id: string) => `${root}/operations/${id}`,
+  /** Long work on volumes, until it has ended and cleaned up. */
+  operation: (id: string) => `${root}/operations/unfinished/${id}`,
+  unfinishedOperations: `${root}/operations/unfinished/`,
+  /** The same record afterwards. It has its own prefix, so that nobody reads all results to see what runs. */
+  operationResult: (id: string) => `${root}/operations/results/${id}`,
+  operationResults: `${root}/operations/results/`,
   operations: `${root}/operations/`,
   /** A pool in a Ceph, with its key. */
   cephPool: (name: string) => `${root}/ceph-pools/${name}`,

@@ -1,18 +1,33 @@
 /** Creates the record of a new operation. It runs as soon as the record is in shared state. */
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import type { OperationRecord } from './records.js';
 
 /** What the one who asks for an operation decides. */
-export type NewOperation = Pick<OperationRecord, 'kind' | 'subject' | 'volumes' | 'node' | 'parameters'>;
+export type NewOperation = Pick<
+  OperationRecord,
+  'kind' | 'subject' | 'volumes' | 'node' | 'parameters' | 'parent'
+>;
+
+/** Makes an operation the child of another one. */
+export type Parent = NonNullable<OperationRecord['parent']>;
+
+/**
+ * The ID of a child follows from its parent and its name. So a parent finds a child without having saved
+ * anything, and cannot begin it twice. It is longer than the random IDs, so it never equals one of them.
+ */
+export function childId({ id, child }: Parent): string {
+  return hash('sha256', `${id}/${child}`).slice(0, 12);
+}
 
 /** Returns the record of an operation that has not run yet. */
 export function newOperationRecord(operation: NewOperation): OperationRecord {
   return {
     schema: 1,
-    id: randomBytes(4).toString('hex'),
+    id: operation.parent ? childId(operation.parent) : randomBytes(4).toString('hex'),
     ...operation,
     state: 'running',
     step: '',
+    attempts: 0,
     canCancel: true,
     ending: null,
     progress: null,

@@ -288,8 +288,18 @@ export const records = {
     id,
     /** Name of its `OperationKind`. */
     kind: z.string(),
-    /** What users call its object: the name of a volume or of a project. */
+    /** What users call its object: the name of a volume or of a project. It is only shown. */
     subject: z.string(),
+    /** Set for a child: the operation that has begun it. */
+    parent: z
+      .object({
+        id,
+        /** What the parent calls this child. */
+        child: z.string(),
+        /** The step of the parent for which the child waits in `awaitParent`. */
+        step: z.string().optional(),
+      })
+      .optional(),
     volumes: z.array(z.object({ name: z.string(), id })).readonly(),
     /** The host that runs it now. */
     node: z.string(),
@@ -300,6 +310,8 @@ export const records = {
     state: z.enum(['running', 'succeeded', 'failed', 'canceled']),
     /** Name of the step that runs, or has run last; empty before the first one. */
     step: z.string(),
+    /** How often that step has begun, also in earlier processes. */
+    attempts: z.int().nonnegative(),
     /** False from the first step on that cannot be undone. */
     canCancel: z.boolean(),
     /** How it will end. Set when no more step may run, while it cleans up and frees its volumes. */

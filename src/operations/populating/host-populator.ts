@@ -187,14 +187,10 @@ export class HostPopulator implements Populator {
   /** It does not ask who has the volume, as a removal does: no container has ever mounted it. */
   async #delete(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
     const { node, records, work } = this.#deps;
-    try {
-      await records.unreserve(ctx, volume.name, population.operation);
-      if (records.usedBy(volume) !== undefined) await work.lockAndConverge(ctx, volume.name);
-      await records.markRemoving(ctx, volume, { skipsTrash: true, node });
-      await work.lockAndConverge(ctx, volume.name);
-    } catch (reason) {
-      throw retriedIfInUse(reason);
-    }
+    await records.unreserve(ctx, volume.name, population.operation);
+    if (records.usedBy(volume) !== undefined) await work.lockAndConverge(ctx, volume.name);
+    await records.markRemoving(ctx, volume, { skipsTrash: true, node });
+    await work.lockAndConverge(ctx, volume.name);
   }
 
   /** The rollback also removes the field `populating`. */
@@ -202,19 +198,15 @@ export class HostPopulator implements Populator {
     const { replicas } = this.#deps;
     const { operation } = population;
     const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
-    try {
-      if (!isHeldExclusively(volume)) await this.#release(ctx, population, volume);
-      await this.#reserve(ctx, population, volume, 'exclusive');
-      await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
-        if (!hasCode(reason, 'no_space')) throw reason;
-        // The incomplete files may be what has filled the pool.
-        await replicas.wipe(ctx, rollback);
-        await replicas.prepare(ctx, rollback, ignoreProgress);
-      });
-      await replicas.replace(ctx, rollback, ignoreProgress);
-    } catch (reason) {
-      throw retriedIfInUse(reason);
-    }
+    if (!isHeldExclusively(volume)) await this.#release(ctx, population, volume);
+    await this.#reserve(ctx, population, volume, 'exclusive');
+    await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
+      if (!hasCode(reason, 'no_space')) throw reason;
+      // The incomplete files may be what has filled the pool.
+      await replicas.wipe(ctx, rollback);
+      await replicas.prepare(ctx, rollback, ignoreProgress);
+    });
+    await replicas.replace(ctx, rollback, ignoreProgress);
   }
 
   /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
@@ -297,9 +289,4 @@ function hasExclusively({ operation }: Population, volume: VolumeRecord): boolea
 
 function lostError({ kind, volume }: Population): AppError {
   return new AppError('conflict', `the ${kind} no longer has volume ${volume}: repeat the command`);
-}
-
-/** A job that has just ended may keep the device open for a moment. */
-function retriedIfInUse(cause: unknown): unknown {
-  return hasCode(cause, 'in_use') ? new AppError('unavailable', cause.message, { cause }) : cause;
 }

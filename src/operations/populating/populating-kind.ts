@@ -10,13 +10,13 @@ import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.
 import type { DockerClient } from '../../docker/client.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { storingNode } from '../../volumes/records/volume.js';
-import type { Population, Populator } from './populator.js';
+import { mayAbandonLater, type Population, type Populator } from './populator.js';
 
 /** What such a kind works with. */
 export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly populator: Populator;
   readonly users: VolumeUsers;
-  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly operations: Pick<Operations, 'begin' | 'running'>;
   readonly engine: Pick<DockerClient, 'registerVolume'>;
 }
 
@@ -46,7 +46,7 @@ export interface PopulatingRequest<Source> {
 }
 
 /** What a step of such a kind can use. The checkpoint belongs to the kind. */
-export type RunningPopulation<Source> = RunningOperation<PopulatingRequest<Source>>;
+export type RunningPopulation<Source> = RunningOperation<PopulatingRequest<Source>, Checkpoint>;
 
 /** What distinguishes one such kind from another. */
 export interface PopulatingDefinition<Source> {
@@ -66,7 +66,7 @@ export interface PopulatingDefinition<Source> {
 }
 
 /** A kind of operation that populates a volume. */
-export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<Source>> {
+export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<Source>, Checkpoint> {
   /**
    * Begins the operation, from any host. It finds most reasons for a failure first. If the same request is running, it returns that.
    * @throws what `Populator.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume and may not be restarted
@@ -75,12 +75,13 @@ export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<
 }
 
 /** The checkpoint of such an operation, and so also its result. */
-export const populatingCheckpointShape = z.object({
+const checkpointShape = z.object({
   /** The hosts that may have stopped containers. */
   nodes: z.array(z.string()).default([]),
   /** The snapshot with the former data of an existing volume. */
   snapshot: z.string().optional(),
 });
+type Checkpoint = z.infer<typeof checkpointShape>;
 
 /** Returns the kind of operation. */
 export function populatingKind<Source>(
@@ -92,6 +93,7 @@ export function populatingKind<Source>(
     name: definition.name,
     isForAnyHost: true,
     parameters: z.object({ volume: z.string(), target: targetShape, source: definition.source }),
+    checkpoint: checkpointShape,
     queuesWhenBusy: true,
     steps: [
       { name: 'getting the volume', run: (ctx, operation) => steps.take(ctx, operation) },
@@ -100,9 +102,12 @@ export function populatingKind<Source>(
       { name: 'finishing', isPointOfNoReturn: true, run: (ctx, operation) => steps.finish(ctx, operation) },
     ],
     undo: (ctx, operation) => steps.undo(ctx, operation),
+    undoRetry: { on: mayAbandonLater },
     async begin(ctx, request) {
       const { volume, target } = request;
-      const running = (await deps.operations.list(ctx)).find((one) => isRepeatedBy(one, kind.name, request));
+      const running = (await deps.operations.running(ctx)).find((one) =>
+        isRepeatedBy(one, kind.name, request),
+      );
       if (running !== undefined) return running;
       const node = await chooseHost(ctx, deps, request);
       const volumes = target.isNew ? [] : [volume];
@@ -117,7 +122,7 @@ function isRepeatedBy(
   kind: string,
   request: PopulatingRequest<unknown>,
 ): boolean {
-  const isAdvancing = operation.state === 'running' && (operation.ending ?? 'succeeded') === 'succeeded';
+  const isAdvancing = (operation.ending ?? 'succeeded') === 'succeeded';
   // The record has no fields that are undefined.
   const stored: unknown = JSON.parse(JSON.stringify(request));
   return isAdvancing && operation.kind === kind && isDeepStrictEqual(operation.parameters, stored);
@@ -157,7 +162,7 @@ class PopulatingSteps<Source> {
     await users.takeVolumes(ctx, operation, {
       restart: target.restart,
       async beforeStop(node) {
-        const { nodes } = checkpointOf(operation);
+        const { nodes } = operation.checkpoint();
         if (!nodes.includes(node)) await operation.saveCheckpoint(ctx, { nodes: [...nodes, node] });
       },
     });
@@ -171,7 +176,7 @@ class PopulatingSteps<Source> {
       return;
     }
     const snapshot = await populator.reuse(ctx, this.#populationOf(operation));
-    await operation.saveCheckpoint(ctx, { ...checkpointOf(operation), snapshot });
+    await operation.saveCheckpoint(ctx, { snapshot });
   }
 
   populate(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
@@ -181,7 +186,7 @@ class PopulatingSteps<Source> {
   }
 
   async finish(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
-    const { nodes, snapshot } = checkpointOf(operation);
+    const { nodes, snapshot } = operation.checkpoint();
     const kept = `the replaced data is kept as ${operation.parameters.volume}@${snapshot ?? ''}`;
     await this.#deps.populator.complete(ctx, this.#populationOf(operation));
     if (snapshot !== undefined) await operation.remark(ctx, kept);
@@ -194,7 +199,7 @@ class PopulatingSteps<Source> {
   async undo(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
     const { populator, users } = this.#deps;
     await populator.abandon(ctx, this.#populationOf(operation));
-    const problems = await users.start(ctx, operation.id, checkpointOf(operation).nodes);
+    const problems = await users.start(ctx, operation.id, operation.checkpoint().nodes);
     if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
   }
 
@@ -209,8 +214,4 @@ class PopulatingSteps<Source> {
   #populationOf({ id, parameters }: RunningPopulation<Source>): Population {
     return { operation: id, kind: this.#definition.name, volume: parameters.volume };
   }
-}
-
-function checkpointOf(operation: RunningOperation<unknown>): z.infer<typeof populatingCheckpointShape> {
-  return populatingCheckpointShape.parse(operation.checkpoint() ?? {});
 }

@@ -7,6 +7,7 @@
  * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which must stay the same.
  */
 import type { Ctx } from '../../context.js';
+import { hasCode, isTemporary } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 
 /** Names the operation that populates a volume, and that volume. */
@@ -62,6 +63,11 @@ export interface Populator {
   ): Promise<Result>;
   /** Lets containers use the volume. Call it at or after the point of no return. */
   complete(ctx: Ctx, population: Population): Promise<void>;
-  /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. */
+  /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. Its caller retries on `mayAbandonLater`. */
   abandon(ctx: Ctx, population: Population): Promise<void>;
+}
+
+/** True if `abandon` may succeed later. A job that has just ended can keep the device open for a moment. */
+export function mayAbandonLater(reason: unknown): boolean {
+  return isTemporary(reason) || hasCode(reason, 'in_use');
 }

@@ -12,7 +12,7 @@ export interface ImportDeps extends Pick<
 > {
   readonly engine: DockerClient;
   readonly populator: Populator;
-  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;
 }

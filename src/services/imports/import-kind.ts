@@ -17,8 +17,8 @@ import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { few, quote } from '../../lib/text.js';
-import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Population } from '../../operations/populating/populator.js';
+import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
+import { mayAbandonLater, type Population } from '../../operations/populating/populator.js';
 import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import { poolOf } from '../../volumes/records/volume.js';
@@ -28,8 +28,7 @@ import { keptDirectoryOf, type Original, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, ImportUsers } from './users.js';
 
-/** The name of this kind of operation. */
-export const IMPORT = 'import';
+const IMPORT = 'import';
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
@@ -48,11 +47,12 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 
 /** Returns the kind of operation. */
-export function importKind(deps: ImportDeps): OperationKind<ImportPlan> {
-  const of = (operation: RunningOperation<ImportPlan>) => new Import(deps, operation);
+export function importKind(deps: ImportDeps): OperationKind<ImportPlan, Checkpoint> {
+  const of = (operation: RunningOperation<ImportPlan, Checkpoint>) => new Import(deps, operation);
   return {
     name: IMPORT,
     parameters: planShape,
+    checkpoint: checkpointShape,
     steps: [
       { name: 'measuring the files', run: (ctx, operation) => of(operation).measure(ctx) },
       { name: 'creating the volumes', run: (ctx, operation) => of(operation).create(ctx) },
@@ -62,29 +62,28 @@ export function importKind(deps: ImportDeps): OperationKind<ImportPlan> {
       {
         name: 'replacing the volumes',
         isPointOfNoReturn: true,
-        run: (ctx, operation) => of(operation).replace(ctx).catch(keepTrying),
+        // Stopped or removed containers come back only if the import goes on.
+        retry: RETRY_ALWAYS,
+        run: (ctx, operation) => of(operation).replace(ctx),
       },
       { name: 'finishing', run: (ctx, operation) => of(operation).finish(ctx) },
     ],
     undo: (ctx, operation) => of(operation).undo(ctx),
+    // Errors that must not hold the undo up become its remark.
+    undoRetry: RETRY_ALWAYS,
   };
-}
-
-/** Stopped or removed containers come back only if the import goes on. */
-function keepTrying(cause: unknown): never {
-  throw new AppError('unavailable', `${AppError.from(cause).message}. The import keeps trying`, { cause });
 }
 
 /** The steps of one import. */
 class Import {
   readonly #deps: ImportDeps;
-  readonly #operation: RunningOperation<ImportPlan>;
+  readonly #operation: RunningOperation<ImportPlan, Checkpoint>;
   readonly #sources: readonly Source[];
   readonly #directories: Directories;
   readonly #originals: Originals;
   readonly #users: ImportUsers;
 
-  constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan>) {
+  constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan, Checkpoint>) {
     this.#deps = deps;
     this.#operation = operation;
     this.#sources = operation.parameters.sources;
@@ -95,7 +94,7 @@ class Import {
 
   async measure(ctx: Ctx): Promise<void> {
     // This comes first, because the host may restart during the long measurement.
-    if (this.#checkpoint().identities.length === 0) await this.#identify(ctx);
+    if (this.#operation.checkpoint().identities.length === 0) await this.#identify(ctx);
     const given = this.#operation.parameters.options['size'];
     const sizes: Checkpoint['sizes'] = [];
     for (const { name, directory } of this.#sources) {
@@ -105,7 +104,7 @@ class Import {
         option: chooseSize(name, usage, given, this.#deps.defaults.sizeBytes),
       });
     }
-    await this.#save(ctx, { sizes });
+    await this.#operation.saveCheckpoint(ctx, { sizes });
   }
 
   async create(ctx: Ctx): Promise<void> {
@@ -124,7 +123,7 @@ class Import {
   /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */
   async copy(ctx: Ctx): Promise<void> {
     for (const source of this.#sources) await this.#copy(ctx, source, source.directory, 'times');
-    await this.#save(ctx, { phase: 'copied' });
+    await this.#operation.saveCheckpoint(ctx, { phase: 'copied' });
   }
 
   async compare(ctx: Ctx): Promise<void> {
@@ -142,7 +141,7 @@ class Import {
     const locals = this.#sources.filter(({ local }) => local !== undefined);
     await this.#users.stop(ctx);
     for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
-    await this.#save(ctx, { phase: 'renaming' });
+    await this.#operation.saveCheckpoint(ctx, { phase: 'renaming' });
     for (const source of locals) await this.#originals.setAside(ctx, this.#originalOf(source));
     // A container that has started just before the rename still has the directory.
     await this.#users.stop(ctx);
@@ -151,7 +150,7 @@ class Import {
 
   async replace(ctx: Ctx): Promise<void> {
     const { populator } = this.#deps;
-    await this.#save(ctx, { phase: 'replacing' });
+    await this.#operation.saveCheckpoint(ctx, { phase: 'replacing' });
     await this.#users.remove(ctx);
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
     const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
@@ -170,12 +169,15 @@ class Import {
     const namesakes = (await this.#originals.namesakes(ctx)).map(
       ({ name }) => `the local volume ${name} has what containers wrote while the plugin was down`,
     );
-    await this.#operation.remark(ctx, [...results, ...namesakes, ...this.#checkpoint().warnings].join('; '));
+    await this.#operation.remark(
+      ctx,
+      [...results, ...namesakes, ...this.#operation.checkpoint().warnings].join('; '),
+    );
     await this.#users.createAndStart(ctx);
   }
 
   async undo(ctx: Ctx): Promise<void> {
-    const { phase } = this.#checkpoint();
+    const { phase } = this.#operation.checkpoint();
     if (phase === 'replacing') return;
     const orphans: string[] = [];
     const notBack: unknown[] = [];
@@ -189,16 +191,18 @@ class Import {
       await ending.catch((reason: unknown) => notFreed.push(reason));
     }
     // The containers need their originals, and nobody else would start them later.
-    if (notBack.length > 0) keepTrying(notBack[0]);
+    if (notBack.length > 0) throw AppError.from(notBack[0]);
     const problems = [...notFreed];
     await this.#users.resume(ctx).catch((reason: unknown) => problems.push(reason));
+    const busy = notFreed.find(mayAbandonLater);
+    if (busy !== undefined) throw AppError.from(busy);
     const remarks = problems.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
     await this.#operation.remark(ctx, [...describeOrphans(orphans), ...remarks].join('; '));
   }
 
   /** Returns false if the original is gone. */
   async #putBack(ctx: Ctx, source: Source): Promise<boolean> {
-    const { phase } = this.#checkpoint();
+    const { phase } = this.#operation.checkpoint();
     if (phase === 'copying') return true;
     return this.#originals.putBack(ctx, this.#originalOf(source), phase === 'renaming');
   }
@@ -216,7 +220,7 @@ class Import {
       }
       identities.push(found.identity);
     }
-    await this.#save(ctx, { identities });
+    await this.#operation.saveCheckpoint(ctx, { identities });
   }
 
   async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
@@ -290,12 +294,17 @@ class Import {
     } catch (reason) {
       ctx.log.warn({ volume: source.name, err: finalErrorOf(ctx, reason) }, 'cannot copy the last changes');
       const warning = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
-      await this.#save(ctx, { warnings: [...new Set([...this.#checkpoint().warnings, warning])] });
+      await this.#operation.saveCheckpoint(ctx, {
+        warnings: [...new Set([...this.#operation.checkpoint().warnings, warning])],
+      });
     }
   }
 
   #originalOf(source: Source): Original {
-    return { ...source, identity: this.#checkpoint().identities[this.#sources.indexOf(source)] ?? '' };
+    return {
+      ...source,
+      identity: this.#operation.checkpoint().identities[this.#sources.indexOf(source)] ?? '',
+    };
   }
 
   #populationOf({ name }: Source): Population {
@@ -303,17 +312,9 @@ class Import {
   }
 
   #sizeOf(source: Source): Checkpoint['sizes'][number] {
-    const size = this.#checkpoint().sizes[this.#sources.indexOf(source)];
+    const size = this.#operation.checkpoint().sizes[this.#sources.indexOf(source)];
     if (size === undefined) throw new AppError('internal', `the import has not measured ${source.directory}`);
     return size;
-  }
-
-  #checkpoint(): Checkpoint {
-    return checkpointShape.parse(this.#operation.checkpoint() ?? {});
-  }
-
-  #save(ctx: Ctx, changes: Partial<Checkpoint>): Promise<void> {
-    return this.#operation.saveCheckpoint(ctx, { ...this.#checkpoint(), ...changes });
   }
 }
 

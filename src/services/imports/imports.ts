@@ -9,15 +9,8 @@ import { parseProjectName } from '../projects/manifest.js';
 import { observeProject } from '../projects/observation.js';
 import { parseVolumeName } from '../../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
-import { IMPORT, importKind } from './import-kind.js';
-import {
-  directorySource,
-  type ImportPlan,
-  localSource,
-  planShape,
-  rejectUnfitOptions,
-  type Source,
-} from './plan.js';
+import { importKind } from './import-kind.js';
+import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { findUsers } from './users.js';
 
 /** What both requests have. */
@@ -172,9 +165,9 @@ export class Imports {
 
   async #findRunning(ctx: Ctx, matches: (plan: ImportPlan) => boolean): Promise<RunningImport | undefined> {
     const { node, operations } = this.#deps;
-    return (await operations.list(ctx))
-      .filter((one) => one.kind === IMPORT && one.node === node && one.state === 'running')
-      .map(({ id, parameters }) => ({ id, plan: planShape.parse(parameters) }))
+    return (await operations.runningOf(ctx, this.kind))
+      .filter((one) => one.node === node)
+      .map(({ id, parameters }) => ({ id, plan: parameters }))
       .find(({ plan }) => matches(plan));
   }
 

@@ -15,7 +15,7 @@ import { containersOf, networksOf } from '../../docker/container-spec.js';
 import { obstacleOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { readJsonFile, syncPath, writeFileAtomic } from '../../lib/files.js';
@@ -302,7 +302,7 @@ export class ImportUsers {
 
 /** Returns the error, or throws it if another attempt may succeed. */
 export function finalErrorOf(ctx: Ctx, reason: unknown): AppError {
-  if (ctx.signal.aborted || hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded')) throw reason;
+  if (ctx.signal.aborted || isTemporary(reason)) throw reason;
   return AppError.from(reason);
 }
 

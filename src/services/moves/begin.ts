@@ -3,6 +3,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { anywhere } from '../../lib/placement.js';
 import { quote } from '../../lib/text.js';
+import { childId } from '../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { rankFor } from '../../volumes/placement.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
@@ -34,26 +35,27 @@ export async function beginMove(
   request: MoveRequest,
 ): Promise<OperationRecord | null> {
   const { operations, records, users } = deps;
-  const { volume: name, restart, after } = request;
+  const { volume: name, restart, parent } = request;
   const requested = {
     node: request.node === undefined ? undefined : findNode(deps, request.node),
     pool: request.pool,
   };
   rejectHostOfSharedPool(deps, requested);
-  const running = await findRunning(ctx, deps, name, requested);
+  const running = await findRunning(ctx, deps, request, requested);
   if (running !== undefined) return running;
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
   const way = await chooseWay(ctx, deps, volume, requested);
   if (way === null) return null;
   const { from, to } = way;
-  if (after === undefined) await users.check(ctx, [volume], restart);
-  const parameters = { from, to, restart, after };
+  if (parent?.step === undefined) await users.check(ctx, [volume], restart);
+  const parameters = { from, to, restart };
   return operations.begin(ctx, moveKind(deps), {
     subject: name,
     volumes: [name],
     node: from.node,
     parameters,
+    parent,
   });
 }
 
@@ -136,22 +138,24 @@ function findNode({ records }: MoveKindDeps, name: string): string {
 
 /**
  * Returns the running move that the request repeats.
- * @throws `conflict` if the volume is moving to another place
+ * @throws `conflict` if the volume is moving to another place, or if a parent asks and the move is not its child
  */
 async function findRunning(
   ctx: Ctx,
   { operations, records }: MoveKindDeps,
-  name: string,
+  { volume: name, parent }: MoveRequest,
   requested: RequestedPlace,
 ): Promise<OperationRecord | undefined> {
-  const running = (await operations.list(ctx)).find(
-    ({ kind, subject, state, ending }) =>
-      kind === MOVE && subject === name && state === 'running' && (ending ?? 'succeeded') === 'succeeded',
+  const running = (await operations.runningOf(ctx, { name: MOVE, parameters: moveShape })).find(
+    ({ volumes, ending }) => volumes[0]?.name === name && (ending ?? 'succeeded') === 'succeeded',
   );
   // An operation on a host that was removed never ends by itself.
   if (running === undefined || !records.isOfCluster(running.node)) return undefined;
-  const { to } = moveShape.parse(running.parameters);
-  if (isAt(to, { node: requested.node ?? to.node, pool: requested.pool ?? to.pool })) return running;
+  const { to } = running.parameters;
+  const isRepeated = parent
+    ? running.id === childId(parent)
+    : isAt(to, { node: requested.node ?? to.node, pool: requested.pool ?? to.pool });
+  if (isRepeated) return running;
   const { id, kind, node } = running;
   throw reservedError(name, { operation: id, kind, node, hold: 'none' }, records.nodeName(node), 'conflict');
 }

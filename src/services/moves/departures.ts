@@ -9,7 +9,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
 import { LostDataError } from '../../dataplane/pools/pool.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
@@ -21,7 +21,6 @@ import { rejectIfDuplicateNode, volumeInUseError } from '../../volumes/volume-er
 import type { MoveDeps } from './deps.js';
 import { flushVolume } from './flush.js';
 import { passRoute } from './receiver.js';
-import { Stalls } from './stalls.js';
 
 /** A move, as its old host sees it. */
 export interface Departure {
@@ -31,9 +30,12 @@ export interface Departure {
   readonly from: Place;
   readonly to: Place;
   readonly progress: Progress;
-  /** A pass gives up when the new host has been unavailable for so long, or when all its attempts have failed for so long. */
+  /** A pass gives up when the new host has been unavailable for so long. */
   readonly timeoutMs: number;
 }
+
+/** A pass has failed. The old data is not marked then, so the move can still give up. */
+export class PassError extends AppError {}
 
 /** Starting and stopping a target takes seconds. */
 const TARGET_MS = 60_000;
@@ -43,7 +45,6 @@ export class Departures {
   readonly #deps: MoveDeps;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
   readonly #complete = new Map<string, number>();
-  readonly #stalls = new Stalls();
 
   constructor(deps: MoveDeps) {
     this.#deps = deps;
@@ -110,38 +111,23 @@ export class Departures {
   /** Call it when the operation leaves this host, or ends. */
   forget(operation: string): void {
     this.#complete.delete(operation);
-    this.#stalls.forget(operation);
   }
 
   async #pass(ctx: Ctx, departure: Departure, volume: VolumeRecord, isLast: boolean): Promise<number> {
     const { link, records, targets } = this.#deps;
     const { operation, to } = departure;
     if (!records.isOfCluster(to.node)) throw this.#removedHostError(departure);
-    const progress: Progress = (doneBytes, totalBytes) => {
-      this.#stalls.noteProgress(operation, doneBytes);
-      departure.progress(doneBytes, totalBytes);
-    };
     try {
       await this.#requireData(volume);
       await targets.startKeeper(ctx);
       const request = { pool: to.pool, operation, volume: departure.volume, isLast };
-      const generation = await link.request(ctx, to.node, passRoute, request, progress);
-      this.#stalls.forget(operation);
-      return generation;
+      return await link.request(ctx, to.node, passRoute, request, departure.progress);
     } catch (cause) {
       ctx.signal.throwIfAborted();
       this.#rejectIfLost(departure, cause);
-      this.#rejectIfStalled(departure, cause);
-      throw cause;
+      const { code, message } = AppError.from(cause);
+      throw new PassError(code, message, { cause });
     }
-  }
-
-  /** The runner would retry for ever if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
-  #rejectIfStalled({ operation, volume, timeoutMs }: Departure, cause: unknown): void {
-    if (!hasCode(cause, 'unavailable', 'deadline_exceeded')) return;
-    if (this.#stalls.noteFailure(operation) < timeoutMs) return;
-    const text = `the move keeps failing, so volume ${volume.name} stays where it is: ${cause.message}`;
-    throw new AppError('conflict', text, { cause });
   }
 
   /** The volume and its stopped containers do not wait for a new host that is lost. */

@@ -30,7 +30,7 @@ export interface MoveDeps
   extends Pick<VolumeDeps, OfVolumes>, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
   readonly link: Link;
   readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;
+  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
   readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }

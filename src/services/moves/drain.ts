@@ -2,7 +2,7 @@
  * The operation that empties a drained host: it moves one volume after the other, and says what is left. It runs on that host.
  *
  * INVARIANTS
- * - It reserves no volume and touches no data: each move is an operation of its own.
+ * - It reserves no volume and touches no data: each move is a child, named by the ID of its volume.
  * - The records say which volumes are left, so it goes on after any interruption.
  * - A volume that cannot move does not keep the others from moving.
  */
@@ -13,15 +13,16 @@ import { AppError, hasCode } from '../../errors.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
 import { few } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Operations } from '../../operations/operations.js';
+import { type Operations, unlessOver } from '../../operations/operations.js';
+import { describeStall } from '../../operations/children.js';
 import { keys } from '../../cluster/state/keys.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 import { type OperationRecord, records as codecs, type VolumeRecord } from '../../cluster/state/records.js';
 import type { State } from '../../cluster/state/state.js';
 import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
 import { dependsOn } from '../../volumes/records/moving.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { isStoredOn, poolOf, replicaOf } from '../../volumes/records/volume.js';
-import { describeStall, follow, unlessOver } from './following.js';
 import { MOVE, type Moves } from './moves.js';
 
 /** What a drain works with. */
@@ -30,7 +31,7 @@ export interface DrainDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range'>;
   readonly records: VolumeRecords;
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitEnd' | 'awaitStep' | 'cancel'>;
+  readonly operations: Pick<Operations, 'begin' | 'running' | 'runningOf' | 'awaitEnd'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly failoverAfterMs: number;
   readonly inventory: Pick<Inventory, 'read'>;
@@ -58,17 +59,17 @@ export interface Drains {
 }
 
 const DRAIN = 'drain';
-/** A move can be refused for a moment only, for example because the drain makes etcd change its members. */
-const ATTEMPTS = 2;
+/**
+ * The second round asks again for the moves that were refused. A refusal can last for a moment only, for example
+ * because the drain makes etcd change its members.
+ */
+const ROUNDS = 2;
 /** The error must fit into a record. */
 const MOST_REASONS = 20;
 
 const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
 type Drain = RunningOperation<Parameters>;
-
-/** The ID of the current volume. It is saved before its move begins, so a cancellation never misses that move. */
-const checkpointShape = z.object({ volumeId: z.string().optional() });
 
 /** Returns what begins and runs drains. */
 export function createDrains(deps: DrainDeps): Drains {
@@ -81,13 +82,14 @@ function drainKind(deps: DrainDeps): OperationKind<Parameters> {
     isForAnyHost: true,
     parameters: parametersShape,
     steps: [{ name: 'moving the volumes', run: (ctx, drain) => new Emptying(deps, drain).run(ctx) }],
+    awaitsChildrenItself: true,
     async undo(ctx, drain) {
-      const { volumeId = '' } = checkpointShape.parse(drain.checkpoint() ?? {});
-      const move = (await runningOn(ctx, deps, volumeId)).find(({ kind }) => kind === MOVE);
-      if (move === undefined) return;
       // A move that can no longer be canceled may be waiting for a host that is lost.
-      if (await deps.operations.cancel(ctx, move.id).catch(unlessOver))
-        await deps.operations.awaitEnd(ctx, move.id).catch(unlessOver);
+      await drain.children
+        .awaitEnd(ctx, ({ node }) => {
+          rejectIfLost(deps, node);
+        })
+        .catch(unlessOver);
     },
   };
 }
@@ -97,17 +99,18 @@ async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Pro
   const { node, restart } = request;
   const host = records.nodeName(node);
   await rejectUnlessDrained(ctx, deps, node);
-  const running = (await operations.list(ctx)).find(
-    (one) => one.kind === DRAIN && one.state === 'running' && one.node === node && one.ending === null,
+  const kind = drainKind(deps);
+  const running = (await operations.runningOf(ctx, kind)).find(
+    (one) => one.node === node && one.ending === null,
   );
   if (running === undefined)
-    return operations.begin(ctx, drainKind(deps), {
+    return operations.begin(ctx, kind, {
       subject: host,
       volumes: [],
       node,
       parameters: { restart },
     });
-  if (parametersShape.parse(running.parameters).restart === restart) return running;
+  if (running.parameters.restart === restart) return running;
   throw new AppError(
     'conflict',
     `the volumes of host ${host} are already being moved, ${restart ? 'without' : 'with'} --restart: wait for the end, or run "docker openebs operation cancel ${running.id}"`,
@@ -122,10 +125,12 @@ async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node
   throw new AppError('conflict', `host ${host} is not drained, so its remaining volumes stay on it`);
 }
 
-/** Returns the running operations that have this volume. */
-async function runningOn(ctx: Ctx, { operations }: DrainDeps, volumeId: string): Promise<OperationRecord[]> {
-  const all = await operations.list(ctx);
-  return all.filter(({ state, volumes }) => state === 'running' && volumes.some(({ id }) => id === volumeId));
+/** @throws `conflict` */
+function rejectIfLost({ failoverAfterMs, liveness, node, records }: DrainDeps, other: string): void {
+  if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
+  const host = records.nodeName(other);
+  const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs node rm ${host}"`;
+  throw new AppError('conflict', text);
 }
 
 /** Why the move of a volume was refused, or has failed. */
@@ -156,7 +161,7 @@ class Emptying {
         volume.id,
         (await poolOf(this.#deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? 0,
       );
-    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+    for (let round = 0; round < ROUNDS; round++) {
       const stored = await this.#stored(ctx);
       for (const volume of stored.filter(({ id }) => this.#obstacles.get(id)?.isRefusal !== false))
         await this.#move(ctx, volume);
@@ -178,8 +183,9 @@ class Emptying {
 
   async #move(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     await rejectUnlessDrained(ctx, this.#deps, this.#deps.node);
-    await this.#drain.saveCheckpoint(ctx, { volumeId: volume.id });
-    const move = await this.#begin(ctx, volume);
+    const move = await this.#drain.children.begin(ctx, volume.id, (parent) =>
+      this.#begin(ctx, volume, parent),
+    );
     if (move === null) return;
     const reason = await this.#follow(ctx, volume, move.id).catch((cause: unknown) => {
       if (hasCode(cause, 'conflict')) return cause.message;
@@ -198,8 +204,8 @@ class Emptying {
     const bytes = this.#bytes.get(volume.id) ?? 0;
     // Each pass of a move counts from zero.
     let share = 0;
-    const { state, error, remark } = await follow(ctx, this.#deps, { id }, (move) => {
-      this.#rejectIfLost(move.node);
+    const { state, error, remark } = await this.#drain.awaitOther(ctx, id, (move) => {
+      rejectIfLost(this.#deps, move.node);
       const { progress } = move;
       if (progress !== null && progress.totalBytes > 0)
         share = Math.max(share, progress.doneBytes / progress.totalBytes);
@@ -212,25 +218,22 @@ class Emptying {
     return reason.includes(remark) ? reason : `${reason}\n${remark}`;
   }
 
-  #rejectIfLost(other: string): void {
-    const { failoverAfterMs, liveness, node, records } = this.#deps;
-    if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
-    const host = records.nodeName(other);
-    const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs node rm ${host}"`;
-    throw new AppError('conflict', text);
-  }
-
-  /** Returns the running move of the volume, which an earlier process may have begun; null if it needs none, or gets none. */
-  async #begin(ctx: Ctx, { id, name }: VolumeRecord): Promise<OperationRecord | null> {
+  /**
+   * Returns null if the volume needs no move, or gets none. If a user is already moving it, returns that move,
+   * which is no child: the drain waits for it, but never cancels it.
+   */
+  async #begin(ctx: Ctx, { id, name }: VolumeRecord, parent: Parent): Promise<OperationRecord | null> {
     const { moves, node, operations, records } = this.#deps;
-    const busy = await runningOn(ctx, this.#deps, id);
+    const busy = (await operations.running(ctx)).filter(({ volumes }) =>
+      volumes.some((one) => one.id === id),
+    );
     const running = busy.find(({ kind }) => kind === MOVE);
     if (running) return running;
     for (const other of busy) await operations.awaitEnd(ctx, other.id).catch(unlessOver);
     const volume = await records.fetch(ctx, name);
     if (volume?.id !== id || !isStoredOn(volume, node)) return null;
     try {
-      return await moves.begin(ctx, { volume: name, restart: this.#drain.parameters.restart });
+      return await moves.begin(ctx, { volume: name, restart: this.#drain.parameters.restart, parent });
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (hasCode(reason, 'no_leader', 'deadline_exceeded')) throw reason;

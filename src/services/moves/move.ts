@@ -12,7 +12,7 @@ import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { OperationKind, Retry, RunningOperation } from '../../operations/operation.js';
 import type { VolumeUsers } from '../../operations/volume-users.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import {
@@ -24,9 +24,8 @@ import {
 } from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, withController } from '../../volumes/records/volume.js';
-import type { Departure, Departures } from './departures.js';
+import { type Departure, type Departures, PassError } from './departures.js';
 import type { MoveDeps } from './deps.js';
-import { follow } from './following.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './remains.js';
 
@@ -47,16 +46,17 @@ export const moveShape = z.object({
   from: placeShape,
   to: placeShape,
   restart: z.boolean(),
-  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
 });
 
 /** What `moveShape` describes. */
 export type MoveParameters = z.infer<typeof moveShape>;
 
-type Move = RunningOperation<MoveParameters>;
-
-/** The hosts that may have stopped containers. */
-const checkpointShape = z.array(z.string()).default([]);
+const checkpointShape = z.object({
+  /** The hosts that may have stopped containers. */
+  nodes: z.array(z.string()).default([]),
+});
+type Checkpoint = z.infer<typeof checkpointShape>;
+export type Move = RunningOperation<MoveParameters, Checkpoint>;
 
 /** Other hosts clean up by themselves if they do not answer in this time. */
 const CLEAN_UP_MS = 60_000;
@@ -64,40 +64,74 @@ const CLEAN_UP_MS = 60_000;
 /** A reboot of the new host must not undo hours of copying. No container has been stopped at that time. */
 const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 
-/** Operation ID -> when this process has first failed to accept its data. */
-type Failures = Map<string, number>;
+/** The new host has not accepted the data yet. */
+class CutoverError extends AppError {}
 
-/** Returns the kind of operation that moves a volume. */
-export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
-  const failures: Failures = new Map();
+export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters, Checkpoint> {
   return {
     name: MOVE,
     isForAnyHost: true,
     parameters: moveShape,
+    checkpoint: checkpointShape,
     queuesWhenBusy: true,
     steps: [
-      { name: 'copying the data', run: (ctx, move) => copy(ctx, deps, move) },
+      {
+        name: 'copying the data',
+        retry: retryPass(firstPassTimeoutMs(deps)),
+        run: (ctx, move) => copy(ctx, deps, move),
+      },
       { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, move) },
       {
         name: 'copying the changes',
+        retry: retryPass(deps.failoverAfterMs),
         run: (ctx, move) => deps.departures.copyLast(ctx, departureOf(deps, move)),
       },
       {
         name: 'switching to the new place',
         isPointOfNoReturn: true,
+        retry: retryPass(deps.failoverAfterMs),
         run: (ctx, move) => deps.departures.switchOver(ctx, departureOf(deps, move)),
       },
       {
         name: 'finishing',
         runsOn: ({ parameters }) => parameters.to.node,
+        retry: retryCutover(deps),
         async run(ctx, move) {
-          await awaitCutover(ctx, deps, move, failures);
+          await awaitCutover(ctx, deps, move);
           await finish(ctx, deps, move);
         },
       },
     ],
     undo: (ctx, move) => undo(ctx, deps, move),
   };
+}
+
+function firstPassTimeoutMs({ failoverAfterMs }: MoveDeps): number {
+  return Math.max(FIRST_PASS_TIMEOUT_MS, failoverAfterMs);
+}
+
+/** A pass never succeeds if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
+function retryPass(forMs: number): Retry<MoveParameters, Checkpoint> {
+  return {
+    forMs,
+    mayGiveUp: (error) => error instanceof PassError,
+    describeGivingUp: ({ message }, move) =>
+      `the move keeps failing, so volume ${volumeOf(move).name} stays where it is: ${message}`,
+  };
+}
+
+/** No container can use the volume before the cutover. So the move gives up if the old host can take it back. */
+function retryCutover(deps: MoveDeps): Retry<MoveParameters, Checkpoint> {
+  return {
+    forMs: deps.failoverAfterMs,
+    mayGiveUp: (error, { parameters }) =>
+      error instanceof CutoverError && !isUnavailable(deps.liveness, parameters.from.node),
+    describeGivingUp: ({ message }, move) => describeReturn(deps, move, message),
+  };
+}
+
+function describeReturn(deps: MoveDeps, { parameters }: Move, cause: string): string {
+  return `${cause}. The volume returns to ${describePlace(deps, parameters.from)}`;
 }
 
 function volumeOf({ volumes: [volume] }: Move): VolumeKey {
@@ -116,34 +150,28 @@ function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
 /** If no container may be stopped, none may start either. Then one pass is enough. */
 async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { departures, records } = deps;
-  const { after, from, restart, to } = move.parameters;
-  const timeoutMs = Math.max(FIRST_PASS_TIMEOUT_MS, deps.failoverAfterMs);
-  const departure = { ...departureOf(deps, move), timeoutMs };
+  const { from, restart, to } = move.parameters;
+  const departure = { ...departureOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
   const volume = await departures.read(ctx, departure);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>
     isAt(activeReplica(now), from) ? withDestination(withController(now, from.node), to) : now,
   );
-  if (restart || after !== undefined) return departures.copyLive(ctx, departure);
+  if (restart || move.parent?.step !== undefined) return departures.copyLive(ctx, departure);
   await takeVolume(ctx, deps, move);
   await departures.copyLast(ctx, departure);
 }
 
 async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { departures, users } = deps;
-  const { after, restart } = move.parameters;
   if ((await departures.read(ctx, departureOf(deps, move))) === null) return;
-  if (after !== undefined && (await follow(ctx, deps, after)).state !== 'running')
-    throw new AppError(
-      'conflict',
-      `operation ${after.id}, which has begun this move, has ended: repeat the command`,
-    );
+  await move.awaitParent(ctx);
   await users.takeVolumes(ctx, move, {
-    restart,
-    offersRestart: after === undefined,
+    restart: move.parameters.restart,
+    offersRestart: move.parent?.step === undefined,
     async beforeStop(node) {
-      const nodes = checkpointShape.parse(move.checkpoint());
-      if (!nodes.includes(node)) await move.saveCheckpoint(ctx, [...nodes, node]);
+      const { nodes } = move.checkpoint();
+      if (!nodes.includes(node)) await move.saveCheckpoint(ctx, { nodes: [...nodes, node] });
     },
   });
 }
@@ -152,7 +180,7 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { events, records, users } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
-  const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
+  const problems = await users.start(ctx, move.id, move.checkpoint().nodes);
   const oldHost = records.nodeName(from.node);
   const moved = `volume ${name} is in ${describePlace(deps, to)} now`;
   const isClean = await settleOn(ctx, deps, from, move);
@@ -167,12 +195,12 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
 }
 
 /**
- * Lets the storing plan accept the data (volumes/storing/cutover.ts). No container can use the volume before that, so this gives up
- * if the data is missing, or if it keeps failing while the old host could take the volume back.
+ * Lets the storing plan accept the data (volumes/storing/cutover.ts).
+ * @throws `conflict` if the data is missing; CutoverError after any other failure of that plan
  */
-async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: Failures): Promise<void> {
-  const { failoverAfterMs, liveness, records, snapshotChanges, work } = deps;
-  const { from, to } = move.parameters;
+async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { records, snapshotChanges, work } = deps;
+  const { to } = move.parameters;
   const { name } = volumeOf(move);
   await records.fetch(ctx, name);
   const failure = await work.lockAndConverge(ctx, name).then(
@@ -180,19 +208,13 @@ async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: 
     (reason: unknown) => AppError.from(reason),
   );
   const volume = await records.fetchRecord(ctx, name);
-  const since = failures.get(move.id) ?? performance.now();
-  failures.delete(move.id);
   if (volume === null || !isAt(activeReplica(volume), to))
     throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
   if (!isInCutover(volume)) return snapshotChanges.note(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
-  const isOverdue = performance.now() - since >= failoverAfterMs && !isUnavailable(liveness, from.node);
-  if (isOverdue || hasCode(failure, 'not_found')) {
-    const outcome = `The volume returns to ${describePlace(deps, from)}`;
-    throw new AppError('conflict', `${text}. ${outcome}`, { cause: failure });
-  }
-  failures.set(move.id, since);
-  throw new AppError('unavailable', text, { cause: failure });
+  if (hasCode(failure, 'not_found'))
+    throw new AppError('conflict', describeReturn(deps, move, text), { cause: failure });
+  throw new CutoverError('unavailable', text, { cause: failure });
 }
 
 async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
@@ -208,7 +230,7 @@ async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   });
   // Without the hold, the old host takes the volume back. The containers need it.
   if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
-  const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
+  const problems = await users.start(ctx, move.id, move.checkpoint().nodes);
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
   await settleOn(ctx, deps, move.parameters.to, move);
 }

@@ -1,7 +1,7 @@
 /** The contract of moves, for commands, for the drain of a host, and for projects. move.ts implements it. */
 import type { Ctx } from '../../context.js';
-import type { AwaitedStep } from '../../operations/operations.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 
 /** The name of the kind of operation. */
 export const MOVE = 'move';
@@ -33,8 +33,8 @@ export interface MoveRequest {
   /** Stops the containers that use the volume after a first pass, and starts them again where they were, also after a failure. */
   readonly restart: boolean;
   /**
-   * An operation that stops the containers itself, and must not reserve the volume. The move makes its first pass while they run, and
-   * stays in the step `COPIED` until that operation is in this step. It fails if that operation ends before.
+   * A parent that names a step stops the containers itself, and must not reserve the volume. The move makes its
+   * first pass while they run, and stays in `COPIED` until the parent is in that step.
    */
-  readonly after?: AwaitedStep | undefined;
+  readonly parent?: Parent | undefined;
 }

@@ -55,7 +55,7 @@ export async function confirmFiles(
     operations.change(ctx, operation, (now) =>
       now.kind === PROJECT_ROLLBACK ? withRestoredFiles(now) : now,
     );
-  if ((await operations.list(ctx)).some(({ id }) => id === operation)) {
+  if ((await operations.find(ctx, operation)) !== null) {
     const { state, step } = await confirm();
     // The step may have read the record just before.
     if (state === 'running' && step === FILES_CHECK) await operations.awaitEnd(ctx, operation).then(confirm);

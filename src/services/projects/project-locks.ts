@@ -1,4 +1,5 @@
 /** Lets one request or operation at a time change a project. */
+import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -12,6 +13,14 @@ import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
 
 /** The plugin does not notice when the user ends the command, so a request must not act much later than it was made. */
 const WAIT_TIMEOUT_MS = 20_000;
+
+const KINDS = [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING];
+const withProject = z.object({ project: z.string() });
+
+/** Returns the project for which an operation of any kind works, if its parameters name one. */
+export function projectOf({ parameters }: OperationRecord): string | undefined {
+  return withProject.safeParse(parameters).data?.project;
+}
 
 /** Serializes the changes of each project. */
 export class ProjectLocks {
@@ -28,15 +37,14 @@ export class ProjectLocks {
     return this.#awaited.has(operation);
   }
 
-  /** Returns the newest operation of a project on this host. No older one is still running. */
+  /** Returns the operation that changes a project of this host now. */
+  async running(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
+    return (await this.#deps.operations.running(ctx)).findLast((one) => this.#changes(one, project));
+  }
+
+  /** Like `running`, but also finds one that has ended. */
   async newest(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
-    const all = await this.#deps.operations.list(ctx);
-    return all.findLast(
-      ({ kind, node, subject }) =>
-        [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING].includes(kind) &&
-        subject === project &&
-        node === this.#deps.node,
-    );
+    return (await this.#deps.operations.list(ctx)).findLast((one) => this.#changes(one, project));
   }
 
   /**
@@ -45,11 +53,16 @@ export class ProjectLocks {
    */
   run<Result>(ctx: Ctx, project: string, change: () => Promise<Result>): Promise<Result> {
     return this.#mutex.run(parseProjectName(project), ctx.signal, async () => {
-      const newest = await this.newest(ctx, project);
-      if (newest?.state === 'running') await this.#awaitEnd(ctx, newest);
+      const running = await this.running(ctx, project);
+      if (running) await this.#awaitEnd(ctx, running);
       await settleUnfinished(ctx, this.#deps, project);
       return change();
     });
+  }
+
+  #changes(operation: OperationRecord, project: string): boolean {
+    const { kind, node } = operation;
+    return KINDS.includes(kind) && node === this.#deps.node && projectOf(operation) === project;
   }
 
   async #awaitEnd(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {

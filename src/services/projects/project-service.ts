@@ -254,15 +254,15 @@ export class ProjectService implements ProjectRequests {
   }
 
   async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
-    const newest = await this.#locks.newest(ctx, project);
-    const { data: begun } = rollbackParameters.safeParse(newest?.parameters);
-    if (newest?.state !== 'running' || begun?.snapshot !== snapshot) return null;
+    const running = await this.#locks.running(ctx, project);
+    const { data: begun } = rollbackParameters.safeParse(running?.parameters);
+    if (running === undefined || begun?.snapshot !== snapshot) return null;
     const [target, kept] = [
       await this.#complete(project, snapshot),
       await this.#deps.files.find(project, begun.keptAs),
     ];
     // Without that draft, the rollback has failed and is about to end.
-    return kept && begunRollback(newest.id, { target, kept }, begun.firstKeptAs);
+    return kept && begunRollback(running.id, { target, kept }, begun.firstKeptAs);
   }
 
   /**

@@ -7,7 +7,12 @@ import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
-import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
+import {
+  checkpointOf,
+  type OperationKind,
+  type OperationStep,
+  type RunningOperation,
+} from '../../operations/operation.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
@@ -15,13 +20,7 @@ import { startAgain, startContainers, stopContainers, switchRestartPolicies } fr
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
-import {
-  endVolumeOperations,
-  finishOnVolumes,
-  runOnVolumes,
-  snapshotVolumes,
-  subjectOf,
-} from './volume-operations.js';
+import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
 import { restoreVolumeNames } from './volume-names.js';
 import { differingFiles } from './comparison.js';
 import { few } from '../../lib/text.js';
@@ -44,7 +43,16 @@ export const rollbackParameters = z.object({
 });
 /** The two snapshots of a rollback. */
 export type RollbackParameters = z.infer<typeof rollbackParameters>;
-type Running = RunningOperation<RollbackParameters>;
+
+const checkpointShape = z.object({
+  /** The command sets this, not a step. */
+  hasRestoredFiles: z.boolean().default(false),
+});
+type Checkpoint = z.infer<typeof checkpointShape>;
+type Running = RunningOperation<RollbackParameters, Checkpoint>;
+
+/** The name of the child that rolls the volumes back. */
+const VOLUMES = 'rollback';
 
 /** The step in which the command restores the files. That comes before the start, because containers can mount them. */
 export const FILES_HANDOVER = 'restoring the files';
@@ -56,14 +64,14 @@ const FILES_POLL_MS = 25;
 
 /** Records that the command has restored the files of this rollback. If it lacked only these, it has succeeded now. */
 export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
-  const restored = { ...rollback, checkpoint: true };
+  const restored = { ...rollback, checkpoint: { hasRestoredFiles: true } satisfies Checkpoint };
   const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
   return lackedOnlyFiles ? { ...restored, state: 'succeeded', error: '' } : restored;
 }
 
 /** True after `withRestoredFiles`. */
-export function hasRestoredFiles({ checkpoint }: OperationRecord): boolean {
-  return checkpoint === true;
+function hasRestoredFiles(rollback: OperationRecord): boolean {
+  return checkpointOf({ checkpoint: checkpointShape }, rollback).hasRestoredFiles;
 }
 
 /** Goes on without the files if the command was killed. */
@@ -76,11 +84,11 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
 }
 
 /** Creates the kind. */
-export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters> {
+export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters, Checkpoint> {
   const step = (
     name: string,
     run: (ctx: Ctx, rollback: Rollback, operation: Running) => Promise<void>,
-  ): OperationStep<RollbackParameters> => ({
+  ): OperationStep<RollbackParameters, Checkpoint> => ({
     name,
     async run(ctx, operation) {
       const { project, snapshot, keptAs } = operation.parameters;
@@ -99,15 +107,11 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   return {
     name: PROJECT_ROLLBACK,
     parameters: rollbackParameters,
+    checkpoint: checkpointShape,
     steps: [
       step('preparing the data', (ctx, rollback, operation) => prepare(ctx, deps, rollback, operation)),
       step('stopping the containers', (ctx, rollback, operation) => stop(ctx, deps, rollback, operation)),
-      step(SWITCH, (ctx, rollback, operation) =>
-        finishOnVolumes(ctx, deps, operation, {
-          draft: rollback.kept,
-          volumes: volumesOf(rollback).replaced,
-        }),
-      ),
+      step(SWITCH, (ctx, rollback, operation) => awaitSwitch(ctx, deps, rollback, operation)),
       { ...files, isPointOfNoReturn: true },
       step('restoring the containers', async (ctx, rollback) => {
         await restoreVolumeNames(ctx, deps, rollback).catch(askToRepeat);
@@ -157,21 +161,35 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
   const { target, kept } = rollback;
   const { project } = target;
   await keepImages(ctx, deps, kept);
-  const request = {
-    subject: subjectOf(deps, project),
-    snapshot: target.name,
-    keepAs: kept.name,
-    project,
-    restart: false,
-    after: { id: operation.id, step: SWITCH },
-  };
-  await runOnVolumes(ctx, deps, operation, {
-    draft: kept,
-    volumes: volumesOf(rollback).replaced,
-    begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
-    untilStep: PREPARED,
+  const { replaced } = volumesOf(rollback);
+  await operation.children.begin(ctx, VOLUMES, async (parent) => {
+    if (await haveSnapshots(ctx, deps, kept, replaced)) return null;
+    return deps.beginRollback(ctx, {
+      subject: `project ${project}`,
+      volumes: replaced.map(({ name }) => name),
+      snapshot: target.name,
+      keepAs: kept.name,
+      project,
+      restart: false,
+      parent: { ...parent, step: SWITCH },
+    });
   });
+  await operation.children.awaitSuccess(ctx, [VOLUMES], PREPARED);
   await limitSnapshots(ctx, deps, rollback);
+}
+
+/** The snapshots with the replaced data prove the switch, also if restored records have lost the child. */
+async function awaitSwitch(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: Rollback,
+  operation: Running,
+): Promise<void> {
+  const { kept } = rollback;
+  await operation.children.awaitSuccess(ctx, [VOLUMES]);
+  if (await haveSnapshots(ctx, deps, kept, volumesOf(rollback).replaced)) return;
+  const text = `the operation on the volumes of project ${kept.project} no longer exists: repeat the command`;
+  throw new AppError('conflict', text);
 }
 
 /** The rollback does not change the data of added volumes. So a pool without room for their snapshots is no reason to refuse it. */
@@ -199,7 +217,7 @@ async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: 
   await switchRestartPolicies(ctx, deps.engine, replaced, 'off');
   await stopContainers(ctx, deps.engine, kept.containers);
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
-  await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: volumesOf(rollback).added });
+  await snapshotVolumes(ctx, deps, operation.children, { draft: kept, volumes: volumesOf(rollback).added });
 }
 
 /** The copy can take hours, and the later steps know only the containers from before it. */
@@ -214,7 +232,7 @@ async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest):
   );
 }
 
-/** Leaves a file on this host if the command is gone, because the record of the operation is soon forgotten. */
+/** Leaves a file on this host if the command is gone, because the record of the operation expires. */
 async function checkFiles(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -244,7 +262,6 @@ function askToRepeat(reason: unknown): never {
 
 async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
   const { project, keptAs } = operation.parameters;
-  await endVolumeOperations(ctx, deps, project);
   const kept = await deps.files.find(project, keptAs);
   try {
     if (kept?.state !== 'draft') return;

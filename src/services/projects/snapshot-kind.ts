@@ -10,7 +10,7 @@ import { startAgain, stillStopped, stopContainers } from './lifecycle.js';
 import type { Manifest, SavedContainer } from './manifest.js';
 import { completeSnapshot, settleUnfinished } from './removal.js';
 import { removeOldUpdates } from './retention.js';
-import { endVolumeOperations, snapshotVolumes } from './volume-operations.js';
+import { snapshotVolumes } from './volume-operations.js';
 
 /** The name of this kind of operation. */
 export const PROJECT_SNAPSHOT = 'project snapshot';
@@ -63,7 +63,7 @@ export function projectSnapshotKind(
       }),
       step('taking the snapshot of the volumes', (ctx, draft, operation) => {
         const volumes = draft.volumes.filter(({ id }) => id !== null);
-        return snapshotVolumes(ctx, deps, operation, {
+        return snapshotVolumes(ctx, deps, operation.children, {
           draft,
           volumes,
           maxHoldMs: operation.parameters.maxHoldMs,
@@ -74,6 +74,7 @@ export function projectSnapshotKind(
         handOver(ctx, deps, stoppedBy(operation, manifest), () => isAwaited(operation.id)),
       ),
     ],
+    awaitsChildrenItself: true,
     undo: (ctx, operation) => undo(ctx, deps, operation),
   };
 }
@@ -114,7 +115,7 @@ async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<vo
     // First, because cleaning up waits for other hosts.
     if (draft) await startAgain(ctx, deps.engine, stoppedBy(operation, draft));
   } finally {
-    await endVolumeOperations(ctx, deps, project);
+    await operation.children.awaitEnd(ctx);
     await settleUnfinished(ctx, deps, project);
   }
 }

@@ -13,7 +13,7 @@ import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
-import { RETRY_PAUSES_MS, retryAttempts, snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveController } from './storing-host.js';
 import { Summaries } from './summaries.js';
@@ -31,14 +31,12 @@ export interface BuiltSnapshots {
 /** What snapshots get from the rest of the plugin. */
 export interface SnapshotParts extends SnapshotDeps {
   readonly link: Link;
-  /** The pauses between the attempts of an operation, if they are not the usual ones. */
-  readonly retryPausesMs?: readonly number[];
 }
 
 /** Builds the service, and serves the calls of other hosts until the signal aborts. */
 export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots {
   const summaries = new Summaries(parts);
-  const kind = snapshotKind(parts, parts.retryPausesMs);
+  const kind = snapshotKind(parts);
   summaries.follow(life);
   parts.snapshotChanges.subscribe((ctx, volume) => summaries.refresh(ctx, volume));
   servePauses(life, parts.link, parts);
@@ -57,9 +55,7 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
 function takePrivate(ctx: Ctx, parts: SnapshotParts, request: PrivateRequest): Promise<PrivateSnapshot> {
   const { isRoutine, operation, ...plan } = request;
   const label = { name: `private-${operation}`, kind: isRoutine ? 'schedule' : 'manual', operation } as const;
-  return retryAttempts(ctx, parts.retryPausesMs ?? RETRY_PAUSES_MS, () =>
-    attemptPrivateSnapshot(ctx, parts, { ...plan, label }),
-  );
+  return attemptPrivateSnapshot(ctx, parts, { ...plan, label });
 }
 
 async function estimate(ctx: Ctx, deps: SnapshotDeps, volumes: readonly string[]): Promise<SnapshotCost> {
@@ -97,14 +93,14 @@ async function begin(
   ctx: Ctx,
   deps: SnapshotDeps,
   kind: OperationKind<SnapshotParameters>,
-  { subject, volumes: names, ...parameters }: SnapshotRequest,
+  { subject, volumes: names, parent, ...parameters }: SnapshotRequest,
 ): Promise<OperationRecord> {
   if (parameters.name !== undefined) parseSnapshotName(parameters.name);
   const volumes = [...new Set(names)];
   const records = await Promise.all(volumes.map((name) => findVolume(ctx, deps, { name })));
   const [node] = records.map((volume) => runningController(deps, volume));
   if (node === undefined) throw new AppError('invalid_argument', `${subject} has no volume for a snapshot`);
-  return deps.operations.begin(ctx, kind, { subject, volumes, node, parameters });
+  return deps.operations.begin(ctx, kind, { subject, volumes, node, parameters, parent });
 }
 
 async function remove(ctx: Ctx, deps: SnapshotDeps, volumeName: string, name: string): Promise<void> {

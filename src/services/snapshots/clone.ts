@@ -14,10 +14,9 @@ import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { OwnEvents } from '../../docker/own-events.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Operations } from '../../operations/operations.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
@@ -37,37 +36,34 @@ export interface CloneDeps extends Pick<
   'node' | 'records' | 'pools' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
 > {
   readonly work: Pick<VolumeWork, 'lockAndConverge'>;
-  readonly operations: Pick<Operations, 'get' | 'awaitEnd' | 'cancel'>;
   readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
   readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
-type Clone = RunningOperation<VolumeKey>;
-
 /** Set for a clone of a volume as it is now. */
 const checkpointShape = z.object({
   /** Where its temporary snapshot is. The record of the clone may be gone when that has to be deleted. */
   origin: z.object({ pool: z.string().regex(poolPattern), volumeId: z.string().regex(VOLUME_ID) }).optional(),
-  /** The ID of the operation that takes it. */
-  snapshotOperation: z.string().optional(),
   /** Set before the first data is written. */
   pool: z.string().regex(poolPattern).optional(),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
+type Clone = RunningOperation<VolumeKey, Checkpoint>;
 
 /** `docker volume create` cannot ask the user, as `snapshot create` does. */
 const MAX_HOLD_MS = 5000;
 const WATCH_MS = 250;
 
 /** Returns the kind of operation that copies the data of a clone. */
-export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey> {
+export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey, Checkpoint> {
   const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, deps, clone, work);
   return {
     name: CLONE_OPERATION,
     isForAnyHost: true,
     parameters: z.object({ name: z.string(), id: z.string().regex(VOLUME_ID) }),
+    checkpoint: checkpointShape,
     steps: [
       { name: 'taking a snapshot', run: step(takeSnapshot) },
       { name: 'copying the data', run: step(copy) },
@@ -112,38 +108,32 @@ async function whileWanted(ctx: Ctx, deps: CloneDeps, clone: Clone, work: CloneS
   }
 }
 
-function checkpointOf(clone: Clone): Checkpoint {
-  return checkpointShape.parse(clone.checkpoint() ?? {});
-}
-
 function temporaryName({ parameters }: Clone): string {
   return `clone-${parameters.id}`;
 }
 
 const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => {
-  const { operations, pools, records, snapshots } = deps;
+  const { pools, records, snapshots } = deps;
   const { volume: originName, snapshot } = splitOrigin(volume.from);
   rejectIfTooManyVolumes(deps, volume);
-  const name = temporaryName(clone);
-  const isTaken = async () =>
-    (await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name);
-  if (snapshot !== undefined || (await isTaken())) return;
-  if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
-  await rejectLongHold(ctx, deps, originName);
-  await clone.saveCheckpoint(ctx, { origin });
-  const request = {
-    volumes: [originName],
-    subject: originName,
-    name,
-    kind: 'clone',
-    maxHoldMs: MAX_HOLD_MS,
-  } as const;
-  const { id } = await snapshots.begin(ctx, request);
-  await clone.saveCheckpoint(ctx, { origin, snapshotOperation: id });
-  const { error } = await operations.awaitEnd(ctx, id);
-  // The operation of an earlier attempt may have been faster.
-  if (!(await isTaken()))
-    throw new AppError('conflict', error || `the snapshot of ${originName} was canceled`);
+  if (snapshot !== undefined) return;
+  await clone.children.begin(ctx, 'snapshot', async (parent) => {
+    const name = temporaryName(clone);
+    // Restored records may have forgotten the child that has taken it.
+    if ((await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name)) return null;
+    if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
+    await rejectLongHold(ctx, deps, originName);
+    await clone.saveCheckpoint(ctx, { origin });
+    return snapshots.begin(ctx, {
+      volumes: [originName],
+      subject: originName,
+      name,
+      kind: 'clone',
+      maxHoldMs: MAX_HOLD_MS,
+      parent,
+    });
+  });
+  await clone.children.awaitSuccess(ctx, ['snapshot']);
 };
 
 async function rejectLongHold(ctx: Ctx, { snapshots }: CloneDeps, origin: string): Promise<void> {
@@ -170,7 +160,7 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
   await records.change(ctx, pending.volume, adapt);
   const volume = adapt(pending.volume);
   const replica = replicaOf(volume);
-  await clone.saveCheckpoint(ctx, { ...checkpointOf(clone), pool: replica.pool });
+  await clone.saveCheckpoint(ctx, { pool: replica.pool });
   await targets.startKeeper(ctx);
   const growsToBytes = mustFileSystemGrow(volume) ? replica.sizeBytes : null;
   const cloned = { fs: volume.fs, growsToBytes, growsMounted: await grower.canGrow(volume.fs) };
@@ -214,7 +204,7 @@ async function finish(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
 }
 
 async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
-  const { operations, records } = deps;
+  const { records } = deps;
   const { name, id } = clone.parameters;
   try {
     await deleteTemporarySnapshot(ctx, deps, clone);
@@ -222,8 +212,7 @@ async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
     const volume = await records.fetch(ctx, name);
     if (volume?.id !== id || volume.status === 'removing') await deleteLateData(ctx, deps, clone);
     else {
-      const { ending, error } = await operations.get(ctx, clone.id);
-      const failure = `cannot copy ${volume.from}: ${ending === 'canceled' ? 'the copy was canceled' : error}`;
+      const failure = `cannot copy ${volume.from}: ${clone.failure ?? 'the copy was canceled'}`;
       await records.change(ctx, volume, (now) => (now.cloning ? { ...now, failure } : now));
     }
   }
@@ -232,7 +221,7 @@ async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
 /** The copy may have ended just after the removal of the clone has looked for its data. */
 async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Clone): Promise<void> {
   const { name, id } = clone.parameters;
-  const { pool } = checkpointOf(clone);
+  const { pool } = clone.checkpoint();
   // A clone that has been ready is none of this operation's business: it may be in the trash, or back under another name.
   const removing = records.volume(name);
   const isOver = removing?.id === id ? removing.cloning !== undefined : await records.isGone(ctx, id);
@@ -241,16 +230,9 @@ async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Cl
 }
 
 async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
-  const { operations, pools, records, snapshotSpace, snapshotChanges } = deps;
-  const { origin, snapshotOperation } = checkpointOf(clone);
+  const { pools, records, snapshotSpace, snapshotChanges } = deps;
+  const { origin } = clone.checkpoint();
   if (origin === undefined) return;
-  if (snapshotOperation !== undefined) {
-    const unlessOver = (reason: unknown) => {
-      if (!hasCode(reason, 'not_found', 'conflict')) throw reason;
-    };
-    await operations.cancel(ctx, snapshotOperation).catch(unlessOver);
-    await operations.awaitEnd(ctx, snapshotOperation).catch(unlessOver);
-  }
   await pools.of(origin.pool).snapshots.delete(ctx, origin, temporaryName(clone));
   snapshotSpace.released(origin.pool);
   const volume = records.volumes().find(({ id }) => id === origin.volumeId);

@@ -12,7 +12,7 @@ import type { AttemptKey } from './routes.js';
 export interface PrivateSnapshots {
   /**
    * Takes one, from any host. The caller has reserved the volumes, and can release them afterwards.
-   * @throws `conflict` if writers would wait for too long; `no_space`; `unavailable` if several attempts were interrupted
+   * @throws `conflict` if writers would wait for too long; `no_space`; `unavailable` if another attempt may succeed
    */
   take(ctx: Ctx, request: PrivateRequest): Promise<PrivateSnapshot>;
   /**

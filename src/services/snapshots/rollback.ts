@@ -9,12 +9,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError, hasCode, isTemporary } from '../../errors.js';
 import { nameByTime, parseSnapshotName } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Operations } from '../../operations/operations.js';
+import type { Operations, OperationWith } from '../../operations/operations.js';
 import type { VolumeUsers } from '../../operations/volume-users.js';
+import { childId } from '../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { isHeldExclusively, storingNode } from '../../volumes/records/volume.js';
@@ -31,7 +32,7 @@ import type { SnapshotService } from './snapshot-service.js';
 
 /** What a rollback works with. */
 export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep'>;
+  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
   readonly snapshots: Pick<SnapshotService, 'list'>;
   readonly users: VolumeUsers;
   readonly replicas: RollbackReplicas;
@@ -41,10 +42,9 @@ const KIND = 'rollback';
 
 const parametersShape = replicaRollbackShape.omit({ operation: true, volume: true }).extend({
   restart: z.boolean(),
-  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
 });
 
-type Rollback = RunningOperation<z.infer<typeof parametersShape>>;
+type Parameters = z.infer<typeof parametersShape>;
 
 const checkpointShape = z.object({
   /** The hosts that may have stopped containers. */
@@ -56,13 +56,15 @@ const checkpointShape = z.object({
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
+type Rollback = RunningOperation<Parameters, Checkpoint>;
 
 /** Returns the kind of operation that rolls volumes back. */
-export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof parametersShape>> {
+export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Checkpoint> {
   return {
     name: KIND,
     isForAnyHost: true,
     parameters: parametersShape,
+    checkpoint: checkpointShape,
     queuesWhenBusy: true,
     steps: [
       { name: 'preparing the data', run: (ctx, rollback) => prepare(ctx, deps, rollback) },
@@ -70,6 +72,7 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof p
       {
         name: 'replacing the data',
         isPointOfNoReturn: true,
+        retry: { on: (error, rollback) => (isHalfway(rollback) ? !isHopeless(error) : isTemporary(error)) },
         run: (ctx, rollback) => replace(ctx, deps, rollback),
       },
       { name: 'finishing', run: (ctx, rollback) => finish(ctx, deps, rollback) },
@@ -85,7 +88,7 @@ export async function beginRollback(
   request: RollbackRequest,
 ): Promise<OperationRecord> {
   const { operations, records, snapshots, users } = deps;
-  const { subject, project, restart, after } = request;
+  const { subject, project, restart, parent } = request;
   const snapshot = parseSnapshotName(request.snapshot);
   const names = [...new Set(request.volumes)];
   const running = await findRunning(ctx, deps, request);
@@ -99,10 +102,10 @@ export async function beginRollback(
   const volumes = (await Promise.all(names.map((name) => records.fetch(ctx, name)))).flatMap(
     (one) => one ?? [],
   );
-  if (after === undefined) await users.check(ctx, volumes, restart);
+  if (parent?.step === undefined) await users.check(ctx, volumes, restart);
   const node = volumes.map(storingNode).find((one) => one !== null) ?? deps.node;
-  const parameters = { snapshot, keepAs, project, restart, after };
-  return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters });
+  const parameters = { snapshot, keepAs, project, restart };
+  return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters, parent });
 }
 
 /**
@@ -116,10 +119,10 @@ async function findRunning(
   request: RollbackRequest,
 ): Promise<OperationRecord | undefined> {
   const names = new Set(request.volumes);
-  for (const operation of await operations.list(ctx)) {
+  for (const operation of await operations.runningOf(ctx, { name: KIND, parameters: parametersShape })) {
     const { id, kind, node, volumes } = operation;
     const shared = volumes.find(({ name }) => names.has(name));
-    if (shared === undefined || !isRollingBack(operation)) continue;
+    if (shared === undefined || (operation.ending ?? 'succeeded') !== 'succeeded') continue;
     if (isRepeatedBy(operation, request)) return operation;
     throw reservedError(
       shared.name,
@@ -131,12 +134,12 @@ async function findRunning(
   return undefined;
 }
 
-function isRollingBack({ kind, state, ending }: OperationRecord): boolean {
-  return kind === KIND && state === 'running' && (ending ?? 'succeeded') === 'succeeded';
-}
-
-function isRepeatedBy({ parameters, volumes }: OperationRecord, request: RollbackRequest): boolean {
-  const { snapshot, keepAs } = parametersShape.parse(parameters);
+function isRepeatedBy(
+  { id, parameters, volumes }: OperationWith<Parameters>,
+  request: RollbackRequest,
+): boolean {
+  if (request.parent) return id === childId(request.parent);
+  const { snapshot, keepAs } = parameters;
   const hasSameVolumes = isDeepStrictEqual(
     new Set(volumes.map(({ name }) => name)),
     new Set(request.volumes),
@@ -144,61 +147,59 @@ function isRepeatedBy({ parameters, volumes }: OperationRecord, request: Rollbac
   return hasSameVolumes && snapshot === request.snapshot && keepAs === (request.keepAs ?? keepAs);
 }
 
-function checkpointOf(rollback: Rollback): Checkpoint {
-  return checkpointShape.parse(rollback.checkpoint() ?? {});
-}
-
 async function prepare(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
   for (const { name } of rollback.volumes) await onStoringHost(ctx, deps, rollback, ['prepare', name]);
 }
 
-async function takeVolumes(ctx: Ctx, { operations, users }: RollbackDeps, rollback: Rollback): Promise<void> {
-  const { after, restart } = rollback.parameters;
-  if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
-    throw new AppError(
-      'conflict',
-      `operation ${after.id}, which has begun this rollback, has ended: repeat the command`,
-    );
+async function takeVolumes(ctx: Ctx, { users }: RollbackDeps, rollback: Rollback): Promise<void> {
+  await rollback.awaitParent(ctx);
   await users.takeVolumes(ctx, rollback, {
-    restart,
-    offersRestart: after === undefined,
+    restart: rollback.parameters.restart,
+    offersRestart: rollback.parent?.step === undefined,
     async beforeStop(node) {
-      const checkpoint = checkpointOf(rollback);
+      const checkpoint = rollback.checkpoint();
       if (checkpoint.nodes.includes(node)) return;
-      await rollback.saveCheckpoint(ctx, { ...checkpoint, nodes: [...checkpoint.nodes, node] });
+      await rollback.saveCheckpoint(ctx, { nodes: [...checkpoint.nodes, node] });
     },
   });
 }
 
 async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
   for (const { name } of rollback.volumes) {
-    const checkpoint = checkpointOf(rollback);
+    const checkpoint = rollback.checkpoint();
     if (checkpoint.replaced.includes(name)) continue;
     const result = await onStoringHost(ctx, deps, rollback, ['replace', name]).catch((reason: unknown) => {
-      throw checkpoint.replaced.length === 0 ? reason : explainHalfway(rollback, AppError.from(reason));
+      throw isHalfway(rollback) ? explainHalfway(rollback, AppError.from(reason)) : reason;
     });
     const exchanged = result === 'exchanged' ? [...checkpoint.exchanged, name] : checkpoint.exchanged;
     await rollback.saveCheckpoint(ctx, {
-      ...checkpoint,
       replaced: [...checkpoint.replaced, name],
       exchanged,
     });
   }
 }
 
-/** Says that only some volumes have the data of the snapshot. The runner retries unless the cause is final. */
+/** True if some volumes have the data of the snapshot. The others must follow, even if that needs space first. */
+function isHalfway(rollback: Rollback): boolean {
+  return rollback.checkpoint().replaced.length > 0;
+}
+
+function isHopeless({ code }: AppError): boolean {
+  return code === 'conflict' || code === 'not_found';
+}
+
 function explainHalfway(rollback: Rollback, cause: AppError): AppError {
-  const done = `Only ${few(checkpointOf(rollback).replaced)} was rolled back`;
-  if (cause.code !== 'conflict' && cause.code !== 'not_found')
-    return new AppError('unavailable', `${cause.message}. ${done} yet: the rollback keeps trying`, { cause });
-  const remedy = `to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`;
-  return new AppError('conflict', `${cause.message}. ${done}: ${remedy}`, { cause });
+  const done = `Only ${few(rollback.checkpoint().replaced)} was rolled back`;
+  const outlook = isHopeless(cause)
+    ? `${done}: to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`
+    : `${done} yet: the rollback keeps trying`;
+  return new AppError(cause.code, `${cause.message}. ${outlook}`, { cause });
 }
 
 async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
   const { id, volumes, parameters } = rollback;
   const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
-  const { exchanged, nodes } = checkpointOf(rollback);
+  const { exchanged, nodes } = rollback.checkpoint();
   const consumed = exchanged.length === 0 ? '' : `. ${describeExchange(exchanged, parameters.snapshot)}`;
   await rollback.remark(ctx, `the replaced data is kept as ${kept}${consumed}`);
   await endExclusiveHold(ctx, deps, rollback);
@@ -209,7 +210,7 @@ async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise
 }
 
 async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
-  const { nodes, replaced } = checkpointOf(rollback);
+  const { nodes, replaced } = rollback.checkpoint();
   const left = rollback.volumes.filter(({ name }) => !replaced.includes(name));
   if (left.length === 0) return;
   await endExclusiveHold(ctx, deps, rollback);

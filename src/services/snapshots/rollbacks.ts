@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { few } from '../../lib/text.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
-import type { AwaitedStep } from '../../operations/operations.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 
 /** The step that a rollback enters when it has copied all data, and has changed nothing yet. */
 export const PREPARED = 'freeing the volumes';
@@ -32,8 +32,8 @@ export interface RollbackRequest {
   readonly project?: string | undefined;
   /** Stops the containers that use the volumes, and starts them again afterwards, also after a failure. */
   readonly restart: boolean;
-  /** An operation that stops the containers itself. The rollback stays in the step `PREPARED` until that one is in this step. */
-  readonly after?: AwaitedStep | undefined;
+  /** A parent that names a step stops the containers itself. The rollback stays in `PREPARED` until then. */
+  readonly parent?: Parent | undefined;
 }
 
 /** Tells the user that a rollback has made the snapshot of these volumes their data. */

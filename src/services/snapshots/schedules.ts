@@ -31,7 +31,7 @@ import { snapshotFields, type SnapshotFields } from './volume-fields.js';
 /** What the schedules work with. */
 export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly snapshots: SnapshotService;
-  readonly operations: Pick<Operations, 'list' | 'awaitEnd'>;
+  readonly operations: Pick<Operations, 'running' | 'awaitEnd'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
@@ -83,10 +83,8 @@ export class SnapshotSchedules implements Schedule {
 
   /** The operation may be the snapshot that an earlier process has begun for this schedule. One that has released the volume is no obstacle. */
   async #hasOperation(ctx: Ctx, { id, reservation }: VolumeRecord): Promise<boolean> {
-    const all = await this.#deps.operations.list(ctx);
-    const running = all.filter(
-      ({ state, volumes }) => state === 'running' && volumes.some((one) => one.id === id),
-    );
+    const all = await this.#deps.operations.running(ctx);
+    const running = all.filter(({ volumes }) => volumes.some((one) => one.id === id));
     return running.some((one) => one.kind === 'snapshot' || one.id === reservation?.operation);
   }
 

@@ -5,10 +5,14 @@
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
-import { AppError, hasCode } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { AppError } from '../../errors.js';
 import { nameByTime, SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
-import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import {
+  type OperationKind,
+  type Retry,
+  RETRY_NEVER,
+  type RunningOperation,
+} from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { attemptSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
@@ -17,9 +21,14 @@ import { deleteRoute } from './routes.js';
 import type { SnapshotRequest } from './snapshot-service.js';
 
 /** What the record of the operation keeps of its request. */
-export type SnapshotParameters = Omit<SnapshotRequest, 'volumes' | 'subject'>;
+export type SnapshotParameters = Omit<SnapshotRequest, 'volumes' | 'subject' | 'parent'>;
 
-type Running = RunningOperation<SnapshotParameters>;
+const checkpointShape = z.object({
+  /** The name that it has chosen, if the request has none. */
+  name: z.string().regex(SNAPSHOT_NAME).optional(),
+});
+type Checkpoint = z.infer<typeof checkpointShape>;
+type Running = RunningOperation<SnapshotParameters, Checkpoint>;
 
 /** The snapshots that a volume has. */
 interface Listed {
@@ -28,16 +37,16 @@ interface Listed {
 }
 
 /**
- * The pauses before the later attempts. Together they are long enough for a plugin to restart. There is a last one, because each attempt
- * may hold the writers, and because the volumes stay reserved.
+ * Together the pauses are long enough for a plugin to restart. There is a last attempt, because each may hold
+ * the writers, and because the volumes stay reserved.
  */
-export const RETRY_PAUSES_MS: readonly number[] = [200, 2000, 5000, 10_000];
+const RETRY: Retry = {
+  attempts: 5,
+  backoff: { minMs: 200, factor: 5, maxMs: 10_000 },
+  describeGivingUp: ({ message }) => `${message}. No snapshot was taken: try again later`,
+};
 
-/** Returns the kind of operation that takes a snapshot. */
-export function snapshotKind(
-  deps: SnapshotDeps,
-  pausesMs = RETRY_PAUSES_MS,
-): OperationKind<SnapshotParameters> {
+export function snapshotKind(deps: SnapshotDeps): OperationKind<SnapshotParameters, Checkpoint> {
   return {
     name: 'snapshot',
     isForAnyHost: true,
@@ -50,57 +59,12 @@ export function snapshotKind(
       periods: z.array(z.string()).optional(),
       maxHoldMs: z.number().optional(),
     }),
-    steps: [
-      { name: 'taking the snapshot', run: (ctx, running) => takeOrGiveUp(ctx, deps, running, pausesMs) },
-    ],
+    checkpoint: checkpointShape,
+    steps: [{ name: 'taking the snapshot', retry: RETRY, run: (ctx, running) => take(ctx, deps, running) }],
     undo: (ctx, running) => undo(ctx, deps, running),
+    // It must not wait for a host that is lost: the volumes of the other hosts would stay reserved.
+    undoRetry: RETRY_NEVER,
   };
-}
-
-async function takeOrGiveUp(
-  ctx: Ctx,
-  deps: SnapshotDeps,
-  running: Running,
-  pausesMs: readonly number[],
-): Promise<void> {
-  await retryAttempts(ctx, pausesMs, () => take(ctx, deps, running)).catch((reason: unknown) => {
-    ctx.signal.throwIfAborted();
-    throw noteFailure(deps, running, reason);
-  });
-}
-
-/** Repeats an attempt to take a snapshot after each of these pauses, as long as its failure is temporary. */
-export async function retryAttempts<Result>(
-  ctx: Ctx,
-  pausesMs: readonly number[],
-  attempt: () => Promise<Result>,
-): Promise<Result> {
-  for (const pauseMs of pausesMs) {
-    try {
-      return await attempt();
-    } catch (err) {
-      ctx.signal.throwIfAborted();
-      if (!isTemporary(err)) throw err;
-      ctx.log.info({ err }, 'cannot take the snapshot yet: retrying');
-      await sleep(pauseMs, ctx.signal);
-    }
-  }
-  return attempt();
-}
-
-function isTemporary(reason: unknown): reason is AppError {
-  return hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded');
-}
-
-/** Reports the failure in the journal, and returns an error that the runner does not retry. */
-function noteFailure({ events }: SnapshotDeps, { parameters, volumes }: Running, cause: unknown): AppError {
-  const error = isTemporary(cause)
-    ? new AppError('conflict', `${cause.message}. No snapshot was taken: try again later`, { cause })
-    : AppError.from(cause);
-  const attributes = { kind: parameters.kind, error: error.message };
-  for (const { name } of volumes)
-    events.note({ type: 'snapshot', action: 'fail', actorId: name, attributes });
-  return error;
 }
 
 async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
@@ -129,14 +93,14 @@ async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<voi
 }
 
 function nameOf(running: Running): string | undefined {
-  return running.parameters.name ?? z.string().optional().parse(running.checkpoint());
+  return running.parameters.name ?? running.checkpoint().name;
 }
 
 /** The volumes are reserved, so nobody else can take the name. */
 async function chooseName(ctx: Ctx, running: Running, lists: readonly Listed[]): Promise<string> {
   const taken = lists.flatMap(({ snapshots }) => snapshots.map((snapshot) => snapshot.name));
   const name = nameByTime(new Date(), new Set(taken));
-  await running.saveCheckpoint(ctx, name);
+  await running.saveCheckpoint(ctx, { name });
   return name;
 }
 
@@ -160,8 +124,15 @@ async function deleteOwn(
   });
 }
 
-/** Does not wait for a host that is lost: the volumes of the other hosts would stay reserved. */
+function noteFailure({ events }: SnapshotDeps, { failure, parameters, volumes }: Running): void {
+  if (failure === null) return;
+  const attributes = { kind: parameters.kind, error: failure };
+  for (const { name } of volumes)
+    events.note({ type: 'snapshot', action: 'fail', actorId: name, attributes });
+}
+
 async function undo(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
+  noteFailure(deps, running);
   const name = nameOf(running);
   if (name === undefined) return;
   const results = await Promise.allSettled(
@@ -170,5 +141,5 @@ async function undo(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<voi
     ),
   );
   const failed = results.find((result) => result.status === 'rejected');
-  if (failed) throw new AppError('conflict', AppError.from(failed.reason).message);
+  if (failed) throw AppError.from(failed.reason);
 }

@@ -10,6 +10,7 @@ import type { Snapshot, SnapshotCost, SnapshotKind } from '../../dataplane/pools
 import { AppError } from '../../errors.js';
 import type { SnapshotReference } from '../../lib/snapshot-names.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 
 /** Takes, lists and removes snapshots. */
 export interface SnapshotService {
@@ -49,6 +50,7 @@ export interface SnapshotRequest {
   readonly periods?: readonly string[] | undefined;
   /** The operation fails if it expects that writers would wait for longer, and if they really wait about three times as long. */
   readonly maxHoldMs?: number | undefined;
+  readonly parent?: Parent | undefined;
 }
 
 /**

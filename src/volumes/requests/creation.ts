@@ -10,7 +10,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { describeDifference, type VolumeSpec } from '../../config/volume-options/options.js';
@@ -175,7 +175,7 @@ async function insertRecords(
   const blocker = 'the plugin is still choosing a host for another volume';
   return work.locks.run(ctx, PLACEMENT_LOCK, insert, blocker).catch(async (reason: unknown) => {
     // etcd may have written the records, and have failed before its answer.
-    const isUnknown = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader');
+    const isUnknown = isTemporary(reason);
     const found = isUnknown ? await records.fetch(ctx, request.name).catch(() => null) : null;
     if (found?.id === id) return true;
     throw reason;

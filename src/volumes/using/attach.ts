@@ -12,7 +12,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { MissingDeviceError } from '../../dataplane/missing-device.js';
 import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError, hasCode, isTemporary } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { adviseOnSilentHost } from '../silent-hosts.js';
 import { sleep } from '../../lib/sleep.js';
@@ -271,7 +271,7 @@ export async function acquireDirectAttachment(
   const last = admitted?.onlyFrom === undefined ? (admitted ?? undefined) : undefined;
   const limited = isFree ? withDeadline(ctx, CLAIM_MS) : ctx;
   await acquireAttachment(limited, deps, volume.name, last).catch(async (reason: unknown) => {
-    const isEtcdUnavailable = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader', 'canceled');
+    const isEtcdUnavailable = isTemporary(reason) || hasCode(reason, 'canceled');
     if (!isFree || !isEtcdUnavailable || ctx.signal.aborted) throw reason;
     if (!(await attachWithoutEtcd(ctx, deps, volume))) throw reason;
   });

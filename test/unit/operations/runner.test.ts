@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../src/context.js';
@@ -15,7 +16,10 @@ import type { VolumeRecords } from '../../../src/volumes/records/volume-records.
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 
-type Work = (ctx: Ctx, operation: RunningOperation<string>) => Promise<void>;
+const checkpoint = z.object({ count: z.int().default(0), note: z.string().optional() });
+type Checkpoint = z.infer<typeof checkpoint>;
+type Kind = OperationKind<string, Checkpoint>;
+type Work = (ctx: Ctx, operation: RunningOperation<string, Checkpoint>) => Promise<void>;
 
 let memory: State;
 let hosts: Record<'one' | 'two', VolumeHost>;
@@ -32,10 +36,11 @@ const run =
     ran.push(name);
     await work[name]?.(caller, operation);
   };
-const polish: OperationKind<string> = {
+const polish: Kind = {
   name: 'polish',
   isForAnyHost: true,
   parameters: z.string(),
+  checkpoint,
   steps: [
     { name: 'first', run: run('first') },
     { name: 'second', run: run('second') },
@@ -44,23 +49,45 @@ const polish: OperationKind<string> = {
   undo: run('undo'),
 };
 
-const queued: OperationKind<string> = { ...polish, name: 'queued', queuesWhenBusy: true };
+const queued: Kind = { ...polish, name: 'queued', queuesWhenBusy: true };
 
 /** Only the host that runs it may ask for it. */
-const local: OperationKind<string> = {
+const local: Kind = {
   name: 'local',
   parameters: z.string(),
   steps: polish.steps,
   undo: run('undo'),
 };
 
+const limited: Kind = {
+  ...polish,
+  name: 'limited',
+  steps: [
+    {
+      name: 'first',
+      retry: { attempts: 3, on: () => true, describeGivingUp: ({ message }) => `gave up: ${message}` },
+      run: run('first'),
+    },
+  ],
+  undoRetry: { on: ({ code }) => code === 'in_use' },
+};
+
+/** Runs on host two, as a child of `polish`. */
+const helper: Kind = {
+  ...polish,
+  name: 'helper',
+  steps: [{ name: 'helping', run: run('helping') }],
+  undo: run('undo of the child'),
+};
+
 /** Like `polish`, but its second step runs on host two. `ran` also gets the host of each step. */
-function relayOn(node: string): OperationKind<string> {
+function relayOn(node: string): Kind {
   const here = (name: string) => run(`${name} on ${node}`);
   return {
     name: 'relay',
     isForAnyHost: true,
     parameters: z.string(),
+    checkpoint,
     steps: [
       { name: 'first', run: here('first') },
       { name: 'second', run: here('second'), runsOn: () => 'two' },
@@ -76,7 +103,7 @@ beforeEach(async () => {
     const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
     host.kinds = (deps) => {
       recordsOf.set(node, deps.records);
-      return [polish, queued, local, relayOn(node)];
+      return [polish, queued, local, limited, helper, relayOn(node)];
     };
     return host;
   };
@@ -182,8 +209,8 @@ it.each([
 it('continues on another host and comes back, with its checkpoint, which stays as its result', async () => {
   for (const step of ['first on one', 'second on two', 'last on one'])
     work[step] = (caller, operation) =>
-      operation.saveCheckpoint(caller, z.number().default(0).parse(operation.checkpoint()) + 1);
-  await until(await begin(relayOn('one')), { state: 'succeeded', checkpoint: 3 });
+      operation.saveCheckpoint(caller, { count: operation.checkpoint().count + 1 });
+  await until(await begin(relayOn('one')), { state: 'succeeded', checkpoint: { count: 3 } });
   expect(ran).toEqual(['first on one', 'second on two', 'last on one']);
   await expectFree();
 });
@@ -192,7 +219,7 @@ it('gives the checkpoint to the next step, and to the same step after a kill', a
   const seen: unknown[] = [];
   work['first'] = work['second'] = (caller, operation) => {
     seen.push(operation.checkpoint());
-    return operation.saveCheckpoint(caller, { copied: seen.length });
+    return operation.saveCheckpoint(caller, seen.length === 1 ? { note: 'stays' } : { count: 1 });
   };
   hosts.one.atPoint = (reached) => reached === 'after polish: second';
   const id = await begin();
@@ -200,7 +227,7 @@ it('gives the checkpoint to the next step, and to the same step after a kill', a
   hosts.one.atPoint = null;
   await hosts.one.start();
   await until(id, { state: 'succeeded' });
-  expect(seen).toEqual([undefined, { copied: 1 }, { copied: 2 }]);
+  expect(seen).toEqual([{ count: 0 }, { count: 0, note: 'stays' }, { count: 1, note: 'stays' }]);
 });
 
 it('comes back to a host that has restarted meanwhile', async () => {
@@ -344,15 +371,126 @@ it('fails with the remedy on a host that does not know its kind', async () => {
   });
 });
 
-it('keeps only the newest operations that have ended', async () => {
-  for (let count = 0; count < 52; count++) {
+it('lists only the newest results if asked, and still has the others', async () => {
+  const ids: string[] = [];
+  for (let count = 0; count < 3; count++) ids.push((await two.operations.awaitEnd(ctx, await begin())).id);
+  expect((await two.operations.list(ctx, 2)).map(({ id }) => id)).toEqual(ids.slice(1));
+  expect(await two.operations.get(ctx, ids[0]!)).toMatchObject({ state: 'succeeded' });
+  expect(await two.operations.running(ctx)).toEqual([]);
+});
+
+it('runs no step with a checkpoint of another shape', async () => {
+  const second = pauseIn('second');
+  const id = await begin();
+  await second.reached;
+  one.die();
+  await two.operations.change(ctx, id, (now) => ({ ...now, checkpoint: { count: '../etc' } }));
+  await hosts.one.start();
+  await until(id, { state: 'failed' });
+  expect(ran).toEqual(['first', 'second']);
+});
+
+describe('a step with a limit of attempts', () => {
+  it('retries the errors that it declares until the last attempt, and so does its undo', async () => {
+    const areLast: boolean[] = [];
+    work['first'] = (_caller, operation) => {
+      areLast.push(operation.isLastAttempt());
+      return Promise.reject(new AppError('not_found', 'no wax'));
+    };
+    work['undo'] = () => {
+      work['undo'] = (caller, operation) => operation.remark(caller, `after ${String(operation.failure)}`);
+      return Promise.reject(new AppError('in_use', 'busy'));
+    };
+    const expected = { state: 'failed', error: 'gave up: no wax', remark: 'after gave up: no wax' } as const;
+    await until(await begin(limited), expected);
+    expect(areLast).toEqual([false, false, true]);
+  });
+
+  it('counts the attempts that a crash has ended', async () => {
+    hosts.one.atPoint = (point) => point === 'after limited: first';
+    const id = await begin(limited);
+    for (let crashes = 0; crashes < 3; crashes++) {
+      await one.died;
+      one = await hosts.one.start();
+    }
+    await until(id, { state: 'failed', error: expect.stringContaining('interrupted 3 times') as string });
+    expect(ran).toEqual(['first', 'first', 'first', 'undo']);
+  });
+});
+
+describe('a child', () => {
+  const request = { subject: 'wax', volumes: [], node: 'two', parameters: '' };
+  const beginChild: Work = async (caller, { children }) => {
+    await children.begin(caller, 'wax', (parent) =>
+      one.operations.begin(caller, helper, { ...request, parent }),
+    );
+  };
+  const children = async () => (await two.operations.list(ctx)).filter(({ kind }) => kind === helper.name);
+
+  beforeEach(() => {
+    work['first'] = beginChild;
+    work['second'] = (caller, operation) => operation.children.awaitSuccess(caller, ['wax']);
+  });
+
+  it('is found again, also after its end, by a parent that was killed when it had begun it', async () => {
+    hosts.one.atPoint = (point) => point === 'after child has begun';
     const id = await begin();
-    await expect
-      .poll(async () => (await two.operations.get(ctx, id)).state, { interval: 1, timeout: 20_000 })
-      .toBe('succeeded');
-  }
-  // Old operations are deleted after the end of a new one is recorded.
-  await expect.poll(() => two.operations.list(ctx)).toHaveLength(51);
+    await one.died;
+    hosts.one.atPoint = null;
+    await expect.poll(children).toMatchObject([{ state: 'succeeded' }]);
+    one = await hosts.one.start();
+    await until(id, { state: 'succeeded' });
+    expect(await children()).toMatchObject([{ parent: { id, child: 'wax' } }]);
+    expect(ran.filter((step) => step === 'helping')).toHaveLength(1);
+  });
+
+  it('gives its progress and its error to the parent', async () => {
+    const failing = Promise.withResolvers<undefined>();
+    work['helping'] = (_caller, operation) => {
+      operation.reportProgress(1, 4);
+      return failing.promise;
+    };
+    const id = await begin();
+    await until(id, { progress: { doneBytes: 1, totalBytes: 4 } });
+    failing.reject(new AppError('no_space', 'the pool is full'));
+    await until(id, { state: 'failed', error: 'the pool is full' });
+  });
+
+  it.each(['failed', 'canceled'] as const)(
+    'has ended before the undo of a parent that has %s',
+    async (state) => {
+      const helping = pauseIn('helping');
+      if (state === 'failed')
+        work['second'] = () => helping.reached.then(() => Promise.reject(new Error('no')));
+      work['undo of the child'] = () => setTimeout(50);
+      let seenByUndo: OperationRecord[] = [];
+      work['undo'] = async () => {
+        seenByUndo = await children();
+      };
+      const id = await begin();
+      await helping.reached;
+      if (state === 'canceled') await two.operations.cancel(ctx, id);
+      await until(id, { state });
+      expect(seenByUndo).toMatchObject([{ state: 'canceled' }]);
+    },
+  );
+
+  it('cannot begin when its parent has been canceled', async () => {
+    one.die();
+    const id = await begin();
+    await two.operations.cancel(ctx, id);
+    const late = two.operations.begin(ctx, helper, { ...request, parent: { id, child: 'wax' } });
+    await expect(late).rejects.toMatchObject({ code: 'conflict' });
+  });
+
+  it('is canceled when the host of its parent is removed', async () => {
+    const helping = pauseIn('helping');
+    await begin();
+    await helping.reached;
+    one.die();
+    await two.operations.endAllOf(ctx, 'one');
+    await expect.poll(children).toMatchObject([{ state: 'canceled' }]);
+  });
 });
 
 it('an operation that waits for one volume leaves its other volumes free', async () => {

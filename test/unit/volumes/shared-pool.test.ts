@@ -91,7 +91,7 @@ it('is created, used in turn, taken over, grown and removed, also without the ho
     ...['two: growReplica', 'three: growDevice'],
     ...['three: detach', 'three: deleteReplica'],
   ]);
-  expect(await cluster.keys()).toEqual([keys.operation(id)]);
+  expect(await cluster.keys()).toEqual([keys.operationResult(id)]);
   const onHosts = Object.values(cluster.hosts).flatMap(({ plane }) => plane.effects);
   expect(onHosts.filter((effect) => !/^(mkfs|mount|unmount|growMounted) /.test(effect))).toEqual([]);
 });

@@ -6,7 +6,7 @@ import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
-import type { OperationKind } from '../../../operations/operation.js';
+import { checkpointOf } from '../../../operations/operation.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import { findVolume, runningController } from '../../snapshots/hosts.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
@@ -14,8 +14,9 @@ import { withReleasedDrops } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { MakingDeps } from './deps.js';
+import type { BackupKind } from './kinds.js';
 import { findProject, type FoundProject } from './projects.js';
-import { type BackupCheckpoint, type BackupParameters, backupParameters, parseCheckpoint } from './run.js';
+import { type BackupCheckpoint, backupParameters } from './run.js';
 import { knownDefault } from '../records.js';
 import { withSummary } from '../volume-fields.js';
 
@@ -57,10 +58,10 @@ const projectRoute: RequestRoute<string, FoundProject> = {
 /** Begins the backups that users ask for. */
 export class BackupService {
   readonly #deps: MakingDeps;
-  readonly #kind: OperationKind<BackupParameters>;
+  readonly #kind: BackupKind;
   readonly #locks = new KeyedMutex();
 
-  constructor(life: Ctx, deps: MakingDeps, kind: OperationKind<BackupParameters>) {
+  constructor(life: Ctx, deps: MakingDeps, kind: BackupKind) {
     this.#deps = deps;
     this.#kind = kind;
     deps.link.serveRequest(life, projectRoute, (ctx, { input }) => findProject(ctx, deps, input));
@@ -103,9 +104,9 @@ export class BackupService {
    * @throws `not_found`
    */
   async resultOf(ctx: Ctx, id: string): Promise<BackupResult> {
-    const { checkpoint, parameters } = await this.#deps.operations.get(ctx, id);
-    const { backups, notes } = parseCheckpoint(checkpoint);
-    return { repository: backupParameters.parse(parameters).repository, backups, notes };
+    const backup = await this.#deps.operations.get(ctx, id);
+    const { backups, notes } = checkpointOf(this.#kind, backup);
+    return { repository: backupParameters.parse(backup.parameters).repository, backups, notes };
   }
 
   /**
@@ -125,12 +126,14 @@ export class BackupService {
     { name, type }: BackupSubject,
     repository: string,
   ): Promise<OperationRecord | undefined> {
-    return (await this.#deps.operations.list(ctx)).find(({ ending, kind, parameters, state, subject }) => {
-      if (state !== 'running' || ending !== null || kind !== this.#kind.name || subject !== name)
-        return false;
-      const begun = backupParameters.parse(parameters);
-      return begun.repository === repository && (begun.project !== undefined) === (type === 'project');
-    });
+    return (await this.#deps.operations.runningOf(ctx, this.#kind)).find(
+      ({ ending, parameters, volumes }) => {
+        const { project } = parameters;
+        const isSame =
+          type === 'project' ? project === name : project === undefined && volumes[0]?.name === name;
+        return isSame && ending === null && parameters.repository === repository;
+      },
+    );
   }
 
   async #locate(ctx: Ctx, { name, type }: BackupSubject): Promise<Located> {

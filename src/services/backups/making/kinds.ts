@@ -2,7 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
-import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { releasedUpTo } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
@@ -11,14 +11,29 @@ import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
 import { dropsOf, dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
-import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
+import {
+  type BackupCheckpoint,
+  backupCheckpoint,
+  type BackupParameters,
+  backupParameters,
+  BackupRun,
+  type RunningBackup,
+  type RunVolume,
+} from './run.js';
 import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
 import { backupFields, summaryOf } from '../volume-fields.js';
 
-type Running = RunningOperation<BackupParameters>;
+export type BackupKind = OperationKind<BackupParameters, BackupCheckpoint>;
+
+/**
+ * Each run may stop containers or hold their writes, so there is a last one. Together the pauses are long enough
+ * for the plugin of another host to restart.
+ */
+const RETRY: Retry = { attempts: 3, backoff: { minMs: 2000, factor: 8, maxMs: 15_000 } };
 
 const common = {
   parameters: backupParameters,
+  checkpoint: backupCheckpoint,
   isForAnyHost: true,
   queuesWhenBusy: true,
   reservesItself: true,
@@ -26,26 +41,26 @@ const common = {
 };
 
 /** Returns the kind of operation for a backup that a user has asked for. */
-export function manualBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
-  const backUp = (ctx: Ctx, running: Running) =>
+export function manualBackupKind(deps: MakingDeps): BackupKind {
+  const backUp = (ctx: Ctx, running: RunningBackup) =>
     new BackupRun(deps, running, 'manual').backUp(ctx, () =>
       Promise.resolve(running.volumes.map((key) => ({ key }))),
     );
   return {
     ...common,
     name: 'backup',
-    steps: [{ name: 'backing up', run: backUp }],
+    steps: [{ name: 'backing up', retry: RETRY, run: backUp }],
     undo: (ctx, running) => undo(ctx, deps, running),
   };
 }
 
 /** Returns the kind of operation that backs up those of its volumes that are due, and applies their retention. */
-export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
+export function scheduledBackupKind(deps: MakingDeps): BackupKind {
   return {
     ...common,
     name: 'scheduled backup',
     steps: [
-      { name: 'backing up', run: (ctx, running) => backUpDue(ctx, deps, running) },
+      { name: 'backing up', retry: RETRY, run: (ctx, running) => backUpDue(ctx, deps, running) },
       {
         name: 'checking the repository, and removing old backups',
         run: (ctx, running) => removeOld(ctx, deps, running),
@@ -56,7 +71,7 @@ export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParam
 }
 
 /** The repository is read first, so that one that fails stops no container. */
-async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
   const { dueAt, project } = running.parameters;
   const now = new Date(dueAt ?? Date.now());
@@ -78,7 +93,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
 }
 
 /** The backup is safe by now, so the operation succeeds anyway. The next run tries again. */
-async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'schedule');
   let failure: string | null = null;
   try {
@@ -95,7 +110,12 @@ async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
 }
 
 /** Returns false if it is not the time for that. */
-async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: BackupRun): Promise<boolean> {
+async function removeExpired(
+  ctx: Ctx,
+  deps: MakingDeps,
+  running: RunningBackup,
+  run: BackupRun,
+): Promise<boolean> {
   const { operations, repositories, restic } = deps;
   const repository = await repositories.get(ctx, running.parameters.repository);
   const all = await restic.list(ctx, repository);
@@ -117,7 +137,7 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
   const expired = expiredBackups(all, trusted, { id: run.id, hasReplaced });
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
-  if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
+  if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
     await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
     return false;
   }
@@ -136,7 +156,7 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
   return true;
 }
 
-function isOf({ id }: Running, { run }: Backup): boolean {
+function isOf({ id }: RunningBackup, { run }: Backup): boolean {
   return run === id || run.startsWith(`${id}-`);
 }
 
@@ -144,7 +164,7 @@ function isOf({ id }: Running, { run }: Backup): boolean {
 async function scheduledVolumes(
   ctx: Ctx,
   { records, state }: MakingDeps,
-  running: Running,
+  running: RunningBackup,
   repository: Repository,
 ): Promise<ScheduledVolume[]> {
   const entry = await state.get(ctx, backupKeys.backupDefault);
@@ -171,7 +191,7 @@ async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repo
   return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
 }
 
-async function undo(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'manual');
   await run.cleanUp(ctx);
   // A repository that does not answer must not keep the operation from its end.
@@ -181,7 +201,7 @@ async function undo(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void>
       `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
     ]);
   });
-  const { ending, error, subject } = await deps.operations.get(ctx, running.id);
-  if (ending === 'failed')
-    await deps.reports.backupFailed(ctx, { subject, volumes: running.volumes, reason: error });
+  const { failure, parameters, volumes } = running;
+  const subject = parameters.project ?? volumes[0]?.name ?? '';
+  if (failure !== null) await deps.reports.backupFailed(ctx, { subject, volumes, reason: failure });
 }

@@ -9,7 +9,7 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
+import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
@@ -46,8 +46,8 @@ export const backupParameters = z.object({
 /** What the record of a backup keeps of its request. */
 export type BackupParameters = z.infer<typeof backupParameters>;
 
-const checkpointShape = z.object({
-  /** How many runs have begun. */
+export const backupCheckpoint = z.object({
+  /** Numbers the runs, for their tags. */
   runs: z.int().default(0),
   /** The hosts whose containers wait for `resumeContainers`. */
   hosts: z.array(usingHostShape).default([]),
@@ -63,7 +63,8 @@ const checkpointShape = z.object({
     .default([]),
 });
 /** What a backup has done so far. */
-export type BackupCheckpoint = z.infer<typeof checkpointShape>;
+export type BackupCheckpoint = z.infer<typeof backupCheckpoint>;
+export type RunningBackup = RunningOperation<BackupParameters, BackupCheckpoint>;
 
 /** A volume of a run. */
 export interface RunVolume {
@@ -72,10 +73,7 @@ export interface RunVolume {
   readonly place?: SeriesPlace;
 }
 
-/** Each run may stop containers or hold their writes, so there is a last one. */
-const MOST_RUNS = 3;
 const MOST_NOTES = 20;
-const TEMPORARY = ['unavailable', 'no_leader', 'deadline_exceeded'] as const;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
@@ -83,18 +81,13 @@ const CONSENTS = {
     'move the data to a pool with instant snapshots ("docker openebs volume move --pool"), raise the setting BACKUP_MAX_HOLD',
 };
 
-/** Reads the checkpoint of a backup. */
-export function parseCheckpoint(checkpoint: unknown): BackupCheckpoint {
-  return checkpointShape.parse(checkpoint ?? {});
-}
-
 /** The work of one operation on this host. It keeps no state of its own. */
 export class BackupRun {
   readonly #deps: MakingDeps;
-  readonly #operation: RunningOperation<BackupParameters>;
+  readonly #operation: RunningBackup;
   readonly #kind: BackupIdentity['kind'];
 
-  constructor(deps: MakingDeps, operation: RunningOperation<BackupParameters>, kind: BackupIdentity['kind']) {
+  constructor(deps: MakingDeps, operation: RunningBackup, kind: BackupIdentity['kind']) {
     this.#deps = deps;
     this.#operation = operation;
     this.#kind = kind;
@@ -106,19 +99,10 @@ export class BackupRun {
     return runs > 1 ? `${this.#operation.id}-${String(runs)}` : this.#operation.id;
   }
 
-  /**
-   * Backs up the volumes that `choose` returns, and reports that.
-   * @throws a temporary error only while another run may follow
-   */
+  /** Backs up the volumes that `choose` returns, and reports that. */
   async backUp(ctx: Ctx, choose: () => Promise<readonly RunVolume[]>): Promise<void> {
     await this.cleanUp(ctx);
-    const runs = this.#saved.runs + 1;
-    if (runs > MOST_RUNS)
-      throw new AppError(
-        'conflict',
-        `the backup was interrupted ${String(MOST_RUNS)} times: "docker openebs logs" may say why`,
-      );
-    await this.#save(ctx, { runs, failures: [] });
+    await this.#save(ctx, { runs: this.#saved.runs + 1, failures: [] });
     try {
       await this.disownOpenUpload(ctx);
       const volumes = await choose();
@@ -126,8 +110,7 @@ export class BackupRun {
     } catch (cause) {
       ctx.signal.throwIfAborted();
       await this.cleanUp(ctx);
-      const isLast = runs === MOST_RUNS && hasCode(cause, ...TEMPORARY);
-      throw isLast ? new AppError('conflict', cause.message, { cause }) : cause;
+      throw cause;
     }
   }
 
@@ -199,7 +182,7 @@ export class BackupRun {
       return read;
     } catch (reason) {
       ctx.signal.throwIfAborted();
-      if (hasCode(reason, ...TEMPORARY) && this.#saved.runs < MOST_RUNS) throw reason;
+      if (isTemporary(reason) && !this.#operation.isLastAttempt()) throw reason;
       await this.#addFailures(ctx, [`not those of project ${project}: ${AppError.from(reason).message}`]);
       return null;
     }
@@ -298,7 +281,7 @@ export class BackupRun {
     } catch (reason) {
       // The signal says why the copy was lost.
       ctx.signal.throwIfAborted();
-      if (!hasCode(reason, 'canceled', ...TEMPORARY)) await this.#save(ctx, { openUpload: null });
+      if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await this.#save(ctx, { openUpload: null });
       throw reason;
     }
   }
@@ -313,11 +296,11 @@ export class BackupRun {
   }
 
   get #saved(): BackupCheckpoint {
-    return parseCheckpoint(this.#operation.checkpoint());
+    return this.#operation.checkpoint();
   }
 
   #save(ctx: Ctx, changes: Partial<BackupCheckpoint>): Promise<void> {
-    return this.#operation.saveCheckpoint(ctx, { ...this.#saved, ...changes });
+    return this.#operation.saveCheckpoint(ctx, changes);
   }
 }
 

@@ -156,12 +156,8 @@ export class BackupSchedules implements Schedule {
 
   async #begin(ctx: Ctx, { dueAt, isAlone, maxHoldMs, volume: key }: DueBackup): Promise<OperationRecord> {
     const { node, operations, records, repositories } = this.#deps;
-    const running = (await operations.list(ctx)).find(
-      (one) =>
-        one.state === 'running' &&
-        one.kind === this.#kind.name &&
-        this.#isAvailable(one.node) &&
-        one.volumes.some(({ id }) => id === key.id),
+    const running = (await operations.runningOf(ctx, this.#kind)).find(
+      (one) => this.#isAvailable(one.node) && one.volumes.some(({ id }) => id === key.id),
     );
     if (running) return running;
     await records.fetch(ctx, key.name);

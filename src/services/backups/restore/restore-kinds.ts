@@ -61,9 +61,9 @@ const JOURNAL_BYTES = 128 * MIB;
 
 const withSource = z.object({ source: restoreSourceShape });
 
-/** True for a restore or an extraction that still needs the repository with this name. */
-export function isRestoringFrom({ parameters, state }: OperationRecord, repository: string): boolean {
-  return state === 'running' && withSource.safeParse(parameters).data?.source.repository === repository;
+/** True for a restore or an extraction that reads the repository with this name. */
+export function isRestoringFrom({ parameters }: OperationRecord, repository: string): boolean {
+  return withSource.safeParse(parameters).data?.source.repository === repository;
 }
 
 /** Returns the kind of operation that restores into a new or an existing volume. */

@@ -48,7 +48,7 @@ import { summaryOf, backupFields } from '../volume-fields.js';
 /** What restores work with. */
 export interface RestoreDeps
   extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'extensions' | 'link'> {
-  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly operations: Pick<Operations, 'begin' | 'running'>;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
   readonly notifications: Pick<Notifications, 'noteFormer'>;
@@ -107,7 +107,7 @@ export class Restores implements RestoreRequests {
       { repository: repository.name, backups, nowMs: Date.now(), presentOf },
       request,
     );
-    const planning = { request, repository, operations: await operations.list(ctx) };
+    const planning = { request, repository, operations: await operations.running(ctx) };
     const restores: PlannedRestore[] = [];
     const notes = [...choice.notes, ...elsewhere.notes];
     const problems = [...choice.problems, ...elsewhere.problems];
@@ -278,11 +278,12 @@ export class Restores implements RestoreRequests {
 
   /** A second operation must not be queued: it would replace what containers write after the first. */
   #findRunning({ operations, request }: Planning, backup: Backup, target: string): string | undefined {
-    const running = operations.find(
-      ({ kind, node, subject, state }) =>
-        state === 'running' &&
-        subject === target &&
-        (kind === this.#restore.name || (kind === this.#extraction.name && node === this.#deps.node)),
+    const running = operations.find(({ kind, node, parameters }) =>
+      kind === this.#restore.name
+        ? this.#restore.parameters.safeParse(parameters).data?.volume === target
+        : kind === this.#extraction.name &&
+          node === this.#deps.node &&
+          this.#extraction.parameters.safeParse(parameters).data?.directory === target,
     );
     if (running === undefined) return undefined;
     const { source } = withSource.parse(running.parameters);

@@ -16,7 +16,11 @@ import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import type { Operations } from '../../../operations/operations.js';
-import type { Population, Populator } from '../../../operations/populating/populator.js';
+import {
+  mayAbandonLater,
+  type Population,
+  type Populator,
+} from '../../../operations/populating/populator.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { backupPlanOf, lineageOf } from '../backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
@@ -35,7 +39,7 @@ export interface VerificationDeps {
   /** This host. */
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'get'>;
+  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
   readonly pools: Pools;
   readonly populator: Populator;
   readonly repositories: Pick<Repositories, 'get'>;
@@ -58,8 +62,6 @@ export interface VerificationRequest {
 /** The name of the kind of operation. */
 export const VERIFICATION = 'verification';
 
-/** The checkpoint of a verification whose failure was reported. */
-const REPORTED = 'reported';
 const MAX_DESCRIPTION_BYTES = 2 ** 20;
 /** The options that decide whether the files fit into the volume. The others would take space, or start schedules. */
 const KEPT_OPTIONS = ['size', 'fs', 'mkfs', 'mount'];
@@ -76,24 +78,40 @@ const parametersShape = z.object({
   readsAll: z.boolean(),
 });
 type Parameters = z.infer<typeof parametersShape>;
-type Verification = RunningOperation<Parameters>;
+
+const checkpointShape = z.object({
+  /** The backup whose files have matched. */
+  verified: backupShape.pick({ id: true, time: true, sizeBytes: true }).optional(),
+  isFailureReported: z.boolean().default(false),
+});
+type Checkpoint = z.infer<typeof checkpointShape>;
+type Verification = RunningOperation<Parameters, Checkpoint>;
+
+/** For all that deletes the temporary volume. */
+const RETRY = { on: mayAbandonLater };
 
 /** Begins and runs verifications. */
 export class Verifications {
   readonly #deps: VerificationDeps;
 
-  /** The checkpoint of one that has succeeded is the backup that it has verified. */
-  readonly kind: OperationKind<Parameters> = {
+  readonly kind: OperationKind<Parameters, Checkpoint> = {
     name: VERIFICATION,
     isForAnyHost: true,
     endsWithItsHost: true,
+    unreservedVolume: ({ volume }) => volume,
     parameters: parametersShape,
+    checkpoint: checkpointShape,
     steps: [
       { name: 'checking the repository', run: (ctx, one) => this.#check(ctx, one) },
-      { name: 'restoring and comparing', run: (ctx, one) => this.#restoreDespitePrune(ctx, one) },
-      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, one) => this.#finish(ctx, one) },
+      {
+        name: 'restoring and comparing',
+        retry: RETRY,
+        run: (ctx, one) => this.#restoreDespitePrune(ctx, one),
+      },
+      { name: 'finishing', isPointOfNoReturn: true, retry: RETRY, run: (ctx, one) => this.#finish(ctx, one) },
     ],
     undo: (ctx, one) => this.#undo(ctx, one),
+    undoRetry: RETRY,
   };
 
   constructor(deps: VerificationDeps) {
@@ -109,13 +127,10 @@ export class Verifications {
     const { volume: name, readsAll } = request;
     const volume = await records.fetchRecord(ctx, name);
     if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
-    const isSame = ({ kind, state, ending, subject, parameters }: OperationRecord) =>
-      kind === VERIFICATION &&
-      state === 'running' &&
-      ending === null &&
-      subject === name &&
-      parametersShape.parse(parameters).readsAll === readsAll;
-    const running = (await operations.list(ctx)).find(isSame);
+    const running = (await operations.runningOf(ctx, this.kind)).find(
+      ({ ending, parameters }) =>
+        ending === null && parameters.volume.id === volume.id && parameters.readsAll === readsAll,
+    );
     if (running) return running;
     const planned = backupPlanOf(volume, knownDefault(records)).repository;
     const repository = await repositories.get(ctx, summaryOf(volume).last?.repository ?? planned);
@@ -182,7 +197,8 @@ export class Verifications {
         }),
       );
     });
-    await verification.saveCheckpoint(ctx, backup);
+    const { id, time, sizeBytes } = backup;
+    await verification.saveCheckpoint(ctx, { verified: { id, time, sizeBytes } });
   }
 
   /** Takes them from the backup, as a restore does. */
@@ -211,7 +227,9 @@ export class Verifications {
   async #finish(ctx: Ctx, verification: Verification): Promise<void> {
     const { populator, reports } = this.#deps;
     const { repository, volume } = verification.parameters;
-    const { id, time, sizeBytes } = backupShape.parse(verification.checkpoint());
+    const { verified } = verification.checkpoint();
+    if (verified === undefined) throw new AppError('internal', 'the verification has compared no backup');
+    const { id, time, sizeBytes } = verified;
     await populator.abandon(ctx, populationOf(verification));
     await reports.verified(ctx, { volume, backup: { id, repository, at: time } });
     const what = `backup ${id.slice(0, 8)} of ${time} (${formatSize(sizeBytes)})`;
@@ -222,12 +240,12 @@ export class Verifications {
   }
 
   async #undo(ctx: Ctx, verification: Verification): Promise<void> {
-    const { populator, operations, reports } = this.#deps;
-    const { ending, error } = await operations.get(ctx, verification.id);
+    const { populator, reports } = this.#deps;
+    const { failure } = verification;
     // The runner retries the clean-up, which must not send the notifications again each time.
-    if (ending === 'failed' && verification.checkpoint() !== REPORTED) {
-      await reports.verificationFailed(ctx, verification.parameters.volume, error);
-      await verification.saveCheckpoint(ctx, REPORTED);
+    if (failure !== null && !verification.checkpoint().isFailureReported) {
+      await reports.verificationFailed(ctx, verification.parameters.volume, failure);
+      await verification.saveCheckpoint(ctx, { isFailureReported: true });
     }
     await populator.abandon(ctx, populationOf(verification));
   }

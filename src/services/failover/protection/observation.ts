@@ -11,6 +11,7 @@ import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
+import { projectOf } from '../../projects/project-locks.js';
 
 /** One container with the value `true` asks for the failover of its whole project. */
 export const FAILOVER_LABEL = 'openebs.failover';
@@ -79,10 +80,8 @@ export async function isInterrupted(
   { name, volumes }: Observed,
 ): Promise<boolean> {
   // The operation of a lost host may never end.
-  const running = (await operations.list(ctx)).filter(
-    ({ node, state }) => state === 'running' && !isUnavailable(liveness, node),
-  );
-  const kinds = running.filter(({ subject }) => subject === name).map(({ kind }) => kind);
+  const running = (await operations.running(ctx)).filter(({ node }) => !isUnavailable(liveness, node));
+  const kinds = running.filter((operation) => projectOf(operation) === name).map(({ kind }) => kind);
   if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
   const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
   return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { volumesOf } from '../../../docker/container-spec.js';
 import { isFailedMount } from '../../../docker/container-state.js';
-import { AppError, hasCode } from '../../../errors.js';
+import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { startContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import type { TakeoverDeps } from './deps.js';
@@ -41,8 +41,5 @@ export async function startWithVolumes(
 
 /** True if a start has failed because of a volume, etcd or the engine. */
 export function isWaiting(reason: unknown): boolean {
-  return (
-    isFailedMount(AppError.from(reason).message) ||
-    hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded', 'canceled')
-  );
+  return isFailedMount(AppError.from(reason).message) || isTemporary(reason) || hasCode(reason, 'canceled');
 }

@@ -9,10 +9,15 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
+import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
-import type { OperationKind, OperationStep, RunningOperation } from '../../../operations/operation.js';
+import {
+  type OperationKind,
+  type OperationStep,
+  RETRY_ALWAYS,
+  type RunningOperation,
+} from '../../../operations/operation.js';
 import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
 import { startContainers, stopContainers, switchRestartPolicies, untilSettled } from '../lifecycle.js';
 import { imagesOf, type SavedContainer } from '../manifest.js';
@@ -30,22 +35,28 @@ import {
   type Plan,
   PROJECT_GATHERING,
   PROJECT_MOVE,
-  retryLater,
+  inSituation,
   savePlan,
 } from './plan.js';
-import { runHere, undoMove } from './undo.js';
-import { checkVolumeMoves, copyVolumes, finishVolumes, LAST_PASS } from './volume-moves.js';
+import { isUndoRetried, runHere, undoMove } from './undo.js';
+import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './volume-moves.js';
 
 /** Checks the parameters. */
 export const moveParameters = z.object({ project: z.string(), node: z.string() });
 /** The project, and its new host. */
 export type MoveParameters = z.infer<typeof moveParameters>;
 
-type Running = RunningOperation<MoveParameters>;
+const checkpointShape = z.object({
+  /** The files that it could not copy to the new host, with the reasons. */
+  uncopied: z.array(z.string()).default([]),
+});
+type Checkpoint = z.infer<typeof checkpointShape>;
+type Running = RunningOperation<MoveParameters, Checkpoint>;
+type Step = OperationStep<MoveParameters, Checkpoint>;
 type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
 
 /** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has moved. */
-function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<MoveParameters> {
+function stepMaker(deps: MoveDeps): (name: string, work: Work) => Step {
   return (name, work) => ({
     name,
     async run(ctx, operation) {
@@ -62,36 +73,55 @@ function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<
   });
 }
 
+function firstPassSteps(deps: MoveDeps): Step[] {
+  const step = stepMaker(deps);
+  return [
+    // A move is also refused as `unavailable` if the new host is drained or full.
+    { ...step('beginning the moves of the volumes', beginVolumeMoves), retry: { attempts: 3 } },
+    step('copying the volumes', awaitFirstPasses),
+  ];
+}
+
 /** Creates the kind that moves a project to another host. */
-export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
+export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_MOVE,
     parameters: moveParameters,
+    checkpoint: checkpointShape,
     steps: [
       step('copying the images', prepare),
-      step('copying the volumes', copyVolumes),
+      ...firstPassSteps(deps),
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
       step('starting the containers', start),
       {
         name: 'cleaning up the old host',
         isPointOfNoReturn: true,
-        run: (ctx, { parameters }) => leave(ctx, deps, parameters),
+        retry: RETRY_ALWAYS,
+        run: (ctx, { parameters }) => leave(ctx, deps, parameters).catch(unfinished(deps, parameters)),
       },
+      {
+        name: 'sending the files and snapshots',
+        retry: { on: (_error, { parameters }) => deps.records.isOfCluster(parameters.node) },
+        run: (ctx, operation) => handOver(ctx, deps, operation),
+      },
+      { name: 'finishing', run: (ctx, operation) => finish(ctx, deps, operation) },
     ],
     undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
+    undoRetry: { on: (error, { parameters }) => isUndoRetried(deps, parameters.project, error) },
   };
 }
 
 /** Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all of them. */
-export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParameters> {
+export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_GATHERING,
     parameters: moveParameters,
+    checkpoint: checkpointShape,
     steps: [
-      step('copying the volumes', copyVolumes),
+      ...firstPassSteps(deps),
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
       { ...step('starting the containers', runHere), isPointOfNoReturn: true },
@@ -133,7 +163,8 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
       checked.bundle,
       await readComposeTexts(ctx, deps, checked.bundle),
     );
-    await checkVolumeMoves(ctx, deps, operation);
+    // One move may have failed while another was copying.
+    await awaitFirstPasses(ctx, deps, plan, operation);
     plan = await savePlan(deps, { ...checked, bundle: portable, imageIds: plan.imageIds, phase: 'stopping' });
   }
   await stopHere(ctx, deps, plan);
@@ -198,22 +229,50 @@ function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (r
 /** The containers go first: whatever fails afterwards, only one host has the project. */
 async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters): Promise<void> {
   const plan = await findPlan(deps, project);
-  // An earlier attempt has done everything.
   if (plan?.node !== node) return;
-  const runs = `project ${project} runs on host ${deps.records.nodeName(node)}`;
-  const retry = retryLater(`${runs}, but its move cannot finish yet`);
-  if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' }).catch(retry);
-  await removeProject(ctx, deps.engine, plan.bundle).catch(retry);
+  if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' });
+  await removeProject(ctx, deps.engine, plan.bundle);
   await failPoint('after project has left its host');
+}
+
+async function handOver(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+  const { parameters } = operation;
+  const plan = await findMovedPlan(deps, parameters);
+  if (plan === null) return;
   rejectIfRemoved(deps, plan);
-  const problems = await copyComposeFiles(ctx, deps, plan);
-  await handOverHistory(ctx, deps, plan).catch(retry);
-  await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
-  const attributes = { to: deps.records.nodeName(node) };
-  deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
-  await deps.files.deleteMove(project);
-  if (problems.length > 0)
-    throw new AppError('conflict', `${runs}, but you must copy these files yourself: ${problems.join('; ')}`);
+  await operation.saveCheckpoint(ctx, { uncopied: await copyComposeFiles(ctx, deps, plan) });
+  await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));
+}
+
+async function finish(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+  const { parameters } = operation;
+  const { project, node } = parameters;
+  const plan = await findMovedPlan(deps, parameters);
+  if (plan !== null) {
+    rejectIfRemoved(deps, plan);
+    await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
+    const attributes = { to: deps.records.nodeName(node) };
+    deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
+    await deps.files.deleteMove(project);
+  }
+  const { uncopied } = operation.checkpoint();
+  if (uncopied.length === 0) return;
+  const text = `${describeMoved(deps, parameters)}, but you must copy these files yourself: ${uncopied.join('; ')}`;
+  throw new AppError('conflict', text);
+}
+
+/** Returns null if an earlier attempt has done everything. */
+async function findMovedPlan(deps: MoveDeps, { project, node }: MoveParameters): Promise<Plan | null> {
+  const plan = await findPlan(deps, project);
+  return plan?.node === node && plan.phase === 'moved' ? plan : null;
+}
+
+function describeMoved({ records }: MoveDeps, { project, node }: MoveParameters): string {
+  return `project ${project} runs on host ${records.nodeName(node)}`;
+}
+
+function unfinished(deps: MoveDeps, parameters: MoveParameters): (cause: unknown) => never {
+  return inSituation(`${describeMoved(deps, parameters)}, but its move cannot finish yet`);
 }
 
 /**
@@ -229,8 +288,8 @@ async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node 
       if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
         await copyPath(ctx, deps, node, path);
     } catch (reason) {
-      if (!hasCode(reason, 'conflict', 'internal', 'no_space')) throw reason;
-      problems.push(`${path} (${reason.message.trim()})`);
+      if (ctx.signal.aborted || isTemporary(reason)) throw reason;
+      problems.push(`${path} (${AppError.from(reason).message.trim()})`);
     }
   return problems;
 }

@@ -7,7 +7,6 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../../volumes/records/liveness.js';
-import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { troubledContainers } from '../lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { Finding } from '../sending/findings.js';
@@ -22,7 +21,6 @@ export const PROJECT_GATHERING = 'volume gathering';
 
 /** What the moves of projects need. */
 export interface MoveDeps extends SendingDeps {
-  readonly records: SendingDeps['records'] & Pick<VolumeRecords, 'current'>;
   readonly moves: Moves;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */
@@ -79,10 +77,11 @@ export async function makePlan(
   return { ...copies, phase: 'copying', node, force, bundle, troubled, notes, imageIds: {} };
 }
 
-/** Returns a handler that makes the runner retry after any error, such as a full disk. `situation` begins the message. */
-export function retryLater(situation: string): (cause: unknown) => never {
+/** Returns a handler that puts `situation` before the message of an error. */
+export function inSituation(situation: string): (cause: unknown) => never {
   return (cause) => {
-    throw new AppError('unavailable', `${situation}: ${AppError.from(cause).message}`, { cause });
+    const { code, message } = AppError.from(cause);
+    throw new AppError(code, `${situation}: ${message}`, { cause });
   };
 }
 

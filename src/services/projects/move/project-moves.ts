@@ -10,7 +10,7 @@ import type { OperationKind } from '../../../operations/operation.js';
 import { type Configuration, parseProjectName } from '../manifest.js';
 import { observeContainers, observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
-import type { ProjectLocks } from '../project-locks.js';
+import { type ProjectLocks, projectOf } from '../project-locks.js';
 import { packProject } from '../sending/bundle.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
 import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
@@ -71,9 +71,8 @@ export class ProjectMoves implements ProjectMoveRequests {
   }
 
   async #findRunning(ctx: Ctx, { project, node }: MoveParameters): Promise<BegunMove | null> {
-    const running = (await this.#deps.operations.list(ctx)).find(
-      ({ kind, state, subject }) =>
-        [PROJECT_MOVE, PROJECT_GATHERING].includes(kind) && state === 'running' && subject === project,
+    const running = (await this.#deps.operations.running(ctx)).find(
+      (one) => [PROJECT_MOVE, PROJECT_GATHERING].includes(one.kind) && projectOf(one) === project,
     );
     if (running === undefined) return null;
     const to = moveParameters.parse(running.parameters).node;

@@ -1,6 +1,6 @@
 /** Lets a project run on its old host again after its move has failed or was canceled. It can be repeated. */
 import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
+import { hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
@@ -12,8 +12,8 @@ import { sparingNewerTags } from '../sending/images.js';
 import { mountedVolumesOf, removeProject, unpackProject } from '../sending/bundle.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
-import { findPlan, type MoveDeps, type Plan, retryLater, savePlan } from './plan.js';
-import { endVolumeMoves, volumesNotOn } from './volume-moves.js';
+import { findPlan, type MoveDeps, type Plan, inSituation, savePlan } from './plan.js';
+import { volumesNotOn } from './volume-moves.js';
 
 /** Cleans up both hosts. Volumes that have moved stay on the new host, because the way back would keep the project stopped. */
 export async function undoMove(
@@ -33,7 +33,6 @@ export async function undoMove(
     await deps.files.deleteMove(project);
     return;
   }
-  await endVolumeMoves(ctx, deps, operation);
   const remarks =
     plan.phase === 'copying'
       ? [`project ${project} stays on host ${here}`]
@@ -42,6 +41,13 @@ export async function undoMove(
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, { engine: deps.hosts.engineOf(plan.node) }, project).catch(unlessRefused);
   await deps.files.deleteMove(project);
+}
+
+/** While the new host may have the project, any error is retried. Otherwise the project would stay stopped for good. */
+export async function isUndoRetried(deps: MoveDeps, project: string, reason: unknown): Promise<boolean> {
+  if (isTemporary(reason)) return true;
+  const plan = await findPlan(deps, project).catch(() => null);
+  return plan?.phase === 'starting';
 }
 
 /**
@@ -64,14 +70,13 @@ async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boole
       for (const { name } of created) await engine.remove(ctx, 'volumes', name).catch(unlessRefused);
     }
   } catch (cause) {
-    const { message } = AppError.from(cause);
-    const text = `project ${bundle.project} may run on host ${host}, so it stays stopped here until that host has removed it: ${message}`;
-    // The runner must retry this whatever the cause is. Otherwise the project would stay stopped for good.
-    throw new AppError('unavailable', text, { cause });
+    inSituation(
+      `project ${bundle.project} may run on host ${host}, so it stays stopped here until that host has removed it`,
+    )(cause);
   }
   await failPoint('after project has cleared the new host');
   await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
-    retryLater(
+    inSituation(
       `project ${bundle.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
     ),
   );

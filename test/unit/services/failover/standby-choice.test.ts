@@ -242,8 +242,8 @@ describe('a container that has stopped', () => {
 
   it.each<[string, Partial<OperationRecord>[], boolean]>([
     ['a backup of its volume', [backup], true],
-    ['a snapshot of its project', [{ kind: 'project snapshot', subject: 'shop' }], true],
-    ['a move of its project', [backup, { kind: 'project move', subject: 'shop' }], false],
+    ['a snapshot of its project', [{ kind: 'project snapshot', parameters: { project: 'shop' } }], true],
+    ['a move of its project', [backup, { kind: 'project move', parameters: { project: 'shop' } }], false],
     ['the backup of a lost host', [{ ...backup, node: 'three' }], false],
     ['a backup of another volume', [{ ...backup, volumes: [] }], false],
   ])('during %s', async (_name, running, shouldRun) => {
@@ -251,7 +251,7 @@ describe('a container that has stopped', () => {
     const all = running.map((fields) =>
       stub<OperationRecord>({ state: 'running', node: 'one', volumes: [], ...fields }),
     );
-    const operations = stub<ProtectionDeps['operations']>({ list: () => Promise.resolve(all) });
+    const operations = stub<ProtectionDeps['operations']>({ running: () => Promise.resolve(all) });
     const observed = stub<Observed>({
       name: 'shop',
       volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],

@@ -87,12 +87,13 @@ class DrainCluster extends UndoCluster {
     };
     const begin = (caller: Ctx, request: MoveRequest) => {
       this.beforeMove(request);
-      const { volume } = request;
+      const { volume, parent } = request;
       return operations.begin(caller, move, {
         subject: volume,
         volumes: [volume],
         node: 'one',
         parameters: null,
+        parent,
       });
     };
     const localVolumes = [{ name: 'cache' }];
@@ -168,6 +169,14 @@ it('does not wait for a new host that is lost after the switch', async () => {
   expect((await cluster.drain(false)).error).toContain(
     'db: its move waits for host two, which is unavailable',
   );
+});
+
+it('does not wait for its own move either if the new host is lost after the switch', async () => {
+  const cluster = await RealMovesCluster.start();
+  await cluster.create('one', 'db', 'data');
+  cluster.hosts.two.atPoint = (point) => point === 'before acceptReplica';
+  void cluster.plugin('two').died.then(() => cluster.away.add('two'));
+  expect((await cluster.drain(false)).error).toContain('db: its move waits for host two');
 });
 
 it('moves all volumes of the host, and names what else it has', async () => {

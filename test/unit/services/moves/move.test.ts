@@ -200,7 +200,7 @@ it('waits after its first pass for an operation that stops the containers itself
       then: [{ put: keys.operation(other.id), value: records.operation.encode({ ...other, step }) }],
     });
   await put('copying');
-  const move = await cluster.beginMove({ after: { id: other.id, step: 'stopped' } });
+  const move = await cluster.beginMove({ parent: { id: other.id, child: 'db', step: 'stopped' } });
   await cluster.on('two', ({ operations }) => operations.awaitStep(ctx, { id: move.id, step: COPIED }));
   expect([passesOn('two'), cluster.running()]).toEqual([[`receive ${id}`], ['app']]);
   await cluster.write('db', 'last words');

@@ -1,8 +1,7 @@
 /** The undo of a move can run late, when the volume already belongs to another operation. */
 import { expect, it } from 'vitest';
 import type { Link } from '../../../../src/cluster/link/link.js';
-import { moveKind, type MoveKindDeps, type MoveParameters } from '../../../../src/services/moves/move.js';
-import type { RunningOperation } from '../../../../src/operations/operation.js';
+import { moveKind, type MoveKindDeps, type Move } from '../../../../src/services/moves/move.js';
 import type { Reservation, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { BareHost, DB, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -33,7 +32,7 @@ async function undoWith(reservation: Reservation | undefined) {
     },
   });
   const departures = stub<MoveKindDeps['departures']>({ forget: () => undefined });
-  const move = stub<RunningOperation<MoveParameters>>({
+  const move = stub<Move>({
     id: own.operation,
     volumes: [DB],
     parameters: {
@@ -41,7 +40,7 @@ async function undoWith(reservation: Reservation | undefined) {
       to: { node: 'two', pool: 'default' },
       restart: true,
     },
-    checkpoint: () => undefined,
+    checkpoint: () => ({ nodes: [] }),
     hold: (_ctx, hold) => Promise.resolve(void effects.push(`hold ${hold}`)),
   });
   await moveKind(stub<MoveKindDeps>({ ...host.deps, departures, link, users })).undo?.(ctx, move);

@@ -454,7 +454,7 @@ describe('a project runs on its old host again', () => {
     const { operations } = cluster.one.process;
     const { id } = (await operations.list(ctx)).find(({ subject }) => subject === 'data')!;
     await operations.change(ctx, id, (now) => ({ ...now, node: 'removed', canCancel: false }));
-    expect((await ended(begun)).error).toBe('the move of volume data was canceled');
+    expect((await ended(begun)).error).toBe('the move of data was canceled');
     await expectOnlyOn('one');
   });
 
@@ -536,7 +536,7 @@ describe('a plugin that is killed', () => {
 
   it.each<FailPoint>([
     'after project has sent an image',
-    'after project has begun an operation',
+    'after child has begun',
     'after project has stopped a container',
     'after project move: copying the last changes',
     'after project has created a container',
@@ -544,6 +544,7 @@ describe('a plugin that is killed', () => {
     'after project has left its host',
     'after project has sent a snapshot',
     'after project move: cleaning up the old host',
+    'after project move: finishing',
   ])('%s finishes the move, with its snapshots', async (point) => {
     await takeSnapshot('good');
     await killAt(point);

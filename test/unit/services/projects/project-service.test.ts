@@ -14,6 +14,7 @@ import type {
 } from '../../../../src/services/projects/project-requests.js';
 import { HANDOVER } from '../../../../src/services/projects/snapshot-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
+import { records } from '../../../../src/cluster/state/records.js';
 import { type ComposeFile, configurationOf, ProjectHost } from '../../../fakes/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
@@ -271,6 +272,30 @@ describe('a rollback', () => {
     expect(await shop.settled()).toMatchObject({ state: 'canceled' });
     expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
     expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+  });
+
+  it.for([
+    ['its host is renamed', 'renamed', 'other'],
+    ['a second host gets the name of its host', 'web', 'web'],
+  ] as const)('succeeds if %s during the copy', async ([, ownName, otherName]) => {
+    const { node, records: known } = shop.service.deps;
+    async function nameHost(id: string, hostname: string): Promise<void> {
+      const facts = { address: '127.0.0.1', engineVersion: '', pluginVersion: '', pools: {}, labels: {} };
+      const value = records.node.encode({ schema: 1, id, hostname, ...facts });
+      await shop.host.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+    }
+    await nameHost(node, 'web');
+    await expect.poll(() => known.nodeName(node)).toBe('web');
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    await update();
+    shop.whileCopying = async () => {
+      await nameHost(node, ownName);
+      await nameHost('second', otherName);
+      await vi.waitUntil(() => known.nodeName(node) !== 'web');
+    };
+    await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
   });
 
   it('changes no data if Compose has replaced a container during the copy', async () => {
@@ -623,7 +648,10 @@ describe('a rollback whose command was killed', () => {
   });
 
   it('stays a problem after its operation is forgotten, and after a snapshot', async () => {
-    await shop.host.memory.transact(ctx, { if: [], then: [{ delete: keys.operation(begun.operation) }] });
+    await shop.host.memory.transact(ctx, {
+      if: [],
+      then: [{ delete: keys.operationResult(begun.operation) }],
+    });
     await succeeded(beginSnapshot('later', second));
     expect(await problems()).toHaveLength(1);
     expect(await beginRollback('good')).toMatchObject({ lacksOnlyFiles: true });
@@ -971,7 +999,7 @@ describe('a plugin that is killed', () => {
     prepare: () => Promise<unknown>,
     act: () => Promise<unknown>,
     check: () => Promise<void>,
-    points = /^(before|after) project/,
+    points = /^(before|after) (project|child)/,
   ) {
     const killedAt: FailPoint[] = [];
     for (let count = 1; ; count += 1) {
@@ -1005,7 +1033,7 @@ describe('a plugin that is killed', () => {
       () => beginSnapshot('good'),
       check,
     );
-    expect(points).toContain('after project has begun an operation');
+    expect(points).toContain('after child has begun');
   });
 
   it('in a rollback finishes it, and loses neither state', async () => {

@@ -33,7 +33,7 @@ async function deletedByCheck(): Promise<string[]> {
     remove: (_ctx, _volume, name) => Promise.resolve(void deleted.push(name)),
   });
   const operations = {
-    list: () => Promise.resolve(running),
+    running: () => Promise.resolve(running),
     awaitEnd: () => Promise.reject(new Error('nothing is due')),
   };
   const schedules = new SnapshotSchedules({ ...host.deps, snapshots, operations, events: new OwnEvents() });

@@ -96,6 +96,16 @@ it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in th
   expect(cluster.hosts[node].leftFiles()).toEqual([]);
 });
 
+/** Begins an operation on a host without a runner, so that it stays as the test changes it. Returns its ID. */
+async function beginParent(cluster: UndoCluster): Promise<string> {
+  const host = (await cluster.memory.get(ctx, keys.node('two')))!.value.replaceAll('"two"', '"three"');
+  await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node('three'), value: host }] });
+  await vi.waitUntil(() => cluster.plugin('one').deps.records.isOfCluster('three'), { timeout: 20_000 });
+  const kind = { name: 'parent', parameters: z.null(), steps: [] };
+  const request = { subject: 'shop', volumes: [], node: 'three', parameters: null };
+  return (await cluster.plugin('two').operations.begin(ctx, kind, request)).id;
+}
+
 it.each([
   ['running', 'succeeded', 'old'],
   ['failed', 'failed', 'new'],
@@ -105,14 +115,8 @@ it.each([
     const cluster = await start();
     await cluster.run('one', 'app', 'db');
     const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
-    const kind = { name: 'parent', parameters: z.null(), steps: [] };
-    const { id } = await operations.begin(ctx, kind, {
-      subject: 'shop',
-      volumes: [],
-      node: 'three',
-      parameters: null,
-    });
-    const rollback = await begin(cluster, { restart: false, after: { id, step: 'switch' } });
+    const id = await beginParent(cluster);
+    const rollback = await begin(cluster, { restart: false, parent: { id, child: 'db', step: 'switch' } });
     await operations.awaitStep(ctx, { id: rollback.id, step: PREPARED });
     await cluster.stop('app');
     await operations.change(ctx, id, (now) => ({ ...now, step: 'switch', state: parent }));
@@ -125,15 +129,9 @@ it('does not advise --restart to the user of another operation, whose command ha
   const cluster = await start();
   await cluster.run('one', 'app', 'db');
   const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
-  const kind = { name: 'parent', parameters: z.null(), steps: [] };
-  const { id } = await operations.begin(ctx, kind, {
-    subject: 'shop',
-    volumes: [],
-    node: 'three',
-    parameters: null,
-  });
+  const id = await beginParent(cluster);
   await operations.change(ctx, id, (now) => ({ ...now, step: 'switch' }));
-  const rollback = await begin(cluster, { restart: false, after: { id, step: 'switch' } });
+  const rollback = await begin(cluster, { restart: false, parent: { id, child: 'db', step: 'switch' } });
   expect((await cluster.ended(rollback)).error).toMatch(/stop the containers first$/);
 });
 

@@ -90,7 +90,6 @@ class Restore {
     let following = Promise.resolve();
     for (const planned of this.#plan.restores) {
       const operation = await this.#attempt(planned, () => this.#begin(planned));
-      // Shared state keeps only the last operations that have ended, so following starts at once.
       if (operation !== null) following = following.then(() => this.#follow(planned, operation));
     }
     const written: PlannedProject[] = [];
