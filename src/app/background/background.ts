@@ -15,7 +15,7 @@ import type { Core } from '../../services/core.js';
 
 /** What the start has opened and built before the background tasks. */
 export interface BackgroundParts {
-  readonly plugin: Pick<PluginProcess, 'hostChecks' | 'service' | 'restart'>;
+  readonly plugin: PluginProcess;
   readonly host: Host;
   readonly cluster: ClusterState;
   readonly volumes: Volumes;

@@ -10,8 +10,8 @@ import type { LocalVolumeService } from '../../volumes/requests/local-service.js
 /** The sources of the facts. `docker openebs status` has the same ones. */
 export interface ClusterProbeDeps {
   readonly view: ClusterView;
-  readonly cephPools: Pick<CephPools, 'checkAllHere'>;
-  readonly volumes: Pick<LocalVolumeService, 'inspectAll'>;
+  readonly cephPools: CephPools;
+  readonly volumes: LocalVolumeService;
   readonly nameOf: (node: string) => string;
 }
 

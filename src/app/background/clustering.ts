@@ -49,7 +49,7 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   readonly liveness: Liveness;
   readonly roles: RoleContainers;
   readonly pools: Pools;
-  readonly service: Pick<StartingService, 'pause'>;
+  readonly service: StartingService;
   readonly restart: (why: string) => void;
 }
 

@@ -13,8 +13,8 @@ import type { TaskResults } from './task-results.js';
 
 /** What the tasks for etcd need. */
 export interface EtcdTasksDeps {
-  readonly engine: Pick<Engine, 'ensureImage' | 'removeOlderImages'>;
-  readonly shared: Pick<SharedState, 'state' | 'ensureAvailable'>;
+  readonly engine: Engine;
+  readonly shared: SharedState;
   readonly identity: NodeIdentity;
   readonly results: TaskResults;
   readonly intervals: Intervals;

@@ -1,21 +1,12 @@
 /** Starts the background work: repairs of etcd and of volumes, and reports about this host. No Docker call waits for it. */
 import type { RegistryMessage, HealthReport } from '../../admin/messages.js';
 import type { Ctx } from '../../context.js';
-import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import type { MountCheck } from '../../dataplane/mounts/mount-check.js';
-import type { RoleContainers } from '../../dataplane/roles/role-container.js';
-import type { Engine } from '../../docker/engine.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
 import type { HostChecks } from '../startup/host-checks.js';
-import type { SharedState } from '../startup/shared-state.js';
-import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { Liveness } from '../../volumes/records/liveness.js';
-import type { VolumeUse } from '../../volumes/space/volume-use.js';
 import type { RepairLog } from '../../volumes/upkeep/repair-log.js';
-import type { Upkeep } from '../../volumes/upkeep/upkeep.js';
 import { duplicateNodeText } from '../../volumes/volume-errors.js';
-import type { WaitingContainers } from '../../volumes/waiting/waiting-containers.js';
 import { EtcdTasks } from './etcd-tasks.js';
 import { findLostAddress } from './lost-address.js';
 import { openMetricsPort } from './metrics-port.js';
@@ -24,27 +15,13 @@ import { type Metrics, type Reporter, type ReporterDeps, startReporter } from '.
 import type { SyslogTask } from './syslog.js';
 import { type Task, TaskResults } from './task-results.js';
 import { VolumeTasks, type VolumeTasksDeps } from './volume-tasks.js';
-import type { PoolService } from '../../volumes/pools/pool-service.js';
-import type { Services } from '../services.js';
 
-/** What the background tasks need. The fields up to `waiting` are those of which several tasks need different methods. */
 export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
-  readonly engine: Engine;
-  readonly shared: SharedState;
-  readonly cache: RecordCache;
-  readonly liveness: Liveness;
-  readonly upkeep: Upkeep;
-  readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
-  readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
-  readonly waiting: Pick<WaitingContainers, 'check' | 'onEvent' | 'problems'>;
-  readonly pools: Pick<PoolService, 'maintain' | 'unmounted'>;
-  readonly disks: Pick<DiskWatch, 'problem' | 'require'>;
-  readonly repairs: Pick<RepairLog, 'all'>;
+  readonly repairs: RepairLog;
   readonly seenMounts: MountCheck;
-  readonly hostChecks: Pick<HostChecks, 'require'>;
+  readonly hostChecks: HostChecks;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
-  readonly services: Services;
   readonly pace?: Pace;
 }
 

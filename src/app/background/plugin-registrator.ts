@@ -26,16 +26,16 @@ import { withTargetFacts } from './target-facts.js';
 /** What the registrator needs in the plugin. */
 export interface PluginRegistratorDeps {
   readonly config: Config;
-  readonly engine: Pick<Engine, 'info'>;
+  readonly engine: Engine;
   readonly identity: NodeIdentity;
   readonly paths: HostPaths;
-  readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
-  readonly shared: Pick<SharedState, 'state' | 'cluster'>;
+  readonly roles: RoleContainers;
+  readonly shared: SharedState;
 }
 
 /** Where the registrator gets Docker's events, and whom it tells about each call of a policy. */
 export interface RegistratorEvents {
-  readonly stream: Pick<EventStream, 'subscribe'>;
+  readonly stream: EventStream;
   readonly evaluated: (evaluation: PolicyCall) => void;
 }
 

@@ -23,13 +23,13 @@ import { storingNode } from '../../volumes/records/volume.js';
 
 /** What the sockets for the engines need. */
 export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
-  readonly config: Pick<Config, 'dockerSocket'>;
+  readonly config: Config;
   readonly engine: Engine;
-  readonly identity: Pick<NodeIdentity, 'node'>;
+  readonly identity: NodeIdentity;
   readonly inventory: Inventory;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly liveness: Liveness;
   readonly paths: HostPaths;
-  readonly records: Pick<VolumeRecords, 'volume'>;
+  readonly records: VolumeRecords;
   readonly cache: RecordCache;
   readonly scheduling: Scheduling;
   readonly state: State;

@@ -33,22 +33,22 @@ import type { ServiceTask } from '../../services/service.js';
 export interface VolumeTasksDeps {
   /** The image of this version of the plugin. */
   readonly image: string;
-  readonly engine: Pick<Engine, 'answers' | 'cephImage' | 'ownContainers' | 'removeOrphanedContainers'>;
+  readonly engine: Engine;
   readonly paths: HostPaths;
-  readonly cache: Pick<RecordCache, 'current' | 'synced'>;
-  readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
+  readonly cache: RecordCache;
+  readonly roles: RoleContainers;
   readonly upkeep: Upkeep;
-  readonly waiting: Pick<WaitingContainers, 'check'>;
-  readonly autogrow: Pick<Autogrow, 'check'>;
-  readonly use: Pick<VolumeUse, 'measure'>;
-  readonly pools: Pick<PoolService, 'maintain'>;
-  readonly ceph: Pick<CephClient, 'maintain'>;
-  readonly trash: Pick<Trash, 'tidy'>;
+  readonly waiting: WaitingContainers;
+  readonly autogrow: Autogrow;
+  readonly use: VolumeUse;
+  readonly pools: PoolService;
+  readonly ceph: CephClient;
+  readonly trash: Trash;
   readonly services: Services;
   readonly hasSharedPools: () => boolean;
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
-  readonly hidden: Pick<HiddenVolumes, 'find'>;
-  readonly scheduler: Pick<Scheduler, 'check'>;
+  readonly hidden: HiddenVolumes;
+  readonly scheduler: Scheduler;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
 }
 
@@ -57,7 +57,7 @@ export interface VolumeTasksOptions {
   readonly pace: Pace;
   readonly isIdle: () => boolean;
   readonly results: TaskResults;
-  readonly reporter: Pick<Reporter, 'hearsEvents' | 'reportVolumes'>;
+  readonly reporter: Reporter;
 }
 
 const never = () => false;

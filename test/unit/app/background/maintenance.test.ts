@@ -82,7 +82,6 @@ function start(
     cache.current = true;
     resolve(undefined);
   };
-  // The casts: the fakes only have what maintenance calls; any other call would throw.
   const deps: MaintenanceDeps = {
     linkRecord: null,
     hasSharedPools: () => false,
@@ -106,7 +105,7 @@ function start(
       ensureAvailable: () => done('etcd'),
       cluster: null,
     },
-    scheduler: { check: () => Promise.resolve() },
+    scheduler: stub<MaintenanceDeps['scheduler']>({ check: () => Promise.resolve() }),
     duplicate,
     boot: 'boot1',
     isAlone: true,
@@ -117,8 +116,7 @@ function start(
       Promise.resolve({ isStateUsable: true, members: [], hosts: {}, volumes: {}, ceph: {} }),
     // The cast: the fake has only the members that maintenance reads, and simpler types for them.
     cache: cache as unknown as RecordCache,
-    // The cast: maintenance only closes it.
-    liveness: { close: () => undefined, onHeartbeat: () => undefined } as never,
+    liveness: stub<MaintenanceDeps['liveness']>({ close: () => undefined, onHeartbeat: () => undefined }),
     upkeep: stub<Upkeep>({
       reconcile: () => done('reconcile'),
       follow: () => calls.push('follow'),
@@ -130,15 +128,23 @@ function start(
       hasMounts: () => false,
     }),
     paths: createHostPaths(root, '/mnt'),
-    repairs: { all: () => [] },
-    ownEvents: { subscribe: () => undefined },
-    autogrow: { check: () => Promise.resolve([]) },
-    use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
+    repairs: stub<MaintenanceDeps['repairs']>({ all: () => [] }),
+    ownEvents: stub<MaintenanceDeps['ownEvents']>({ subscribe: () => undefined }),
+    autogrow: stub<MaintenanceDeps['autogrow']>({ check: () => Promise.resolve([]) }),
+    use: stub<MaintenanceDeps['use']>({
+      measure: () => Promise.resolve([]),
+      all: () => [],
+      pools: () => ({}),
+    }),
     problems: () => ({}),
     lostVolumes: () => [],
-    spaces: { forRecord: () => ({}) },
-    waiting: { check: () => Promise.resolve(), onEvent: () => undefined, problems: () => [] },
-    roles: {
+    spaces: stub<MaintenanceDeps['spaces']>({ forRecord: () => ({}) }),
+    waiting: stub<MaintenanceDeps['waiting']>({
+      check: () => Promise.resolve(),
+      onEvent: () => undefined,
+      problems: () => [],
+    }),
+    roles: stub<MaintenanceDeps['roles']>({
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),
       noteForgotten: (names) => calls.push(`forgotten ${names.join()}`),
@@ -153,13 +159,13 @@ function start(
           status: answers ? status : null,
         });
       },
-    },
-    pools: { maintain: () => Promise.resolve(), unmounted: () => [] },
-    ceph: { maintain: () => Promise.resolve() },
-    trash: { tidy: () => Promise.resolve() },
-    hidden: { find: () => Promise.resolve() },
+    }),
+    pools: stub<MaintenanceDeps['pools']>({ maintain: () => Promise.resolve(), unmounted: () => [] }),
+    ceph: stub<MaintenanceDeps['ceph']>({ maintain: () => Promise.resolve() }),
+    trash: stub<MaintenanceDeps['trash']>({ tidy: () => Promise.resolve() }),
+    hidden: stub<MaintenanceDeps['hidden']>({ find: () => Promise.resolve() }),
     findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
-    hostChecks: { require: () => Promise.resolve() },
+    hostChecks: stub<MaintenanceDeps['hostChecks']>({ require: () => Promise.resolve() }),
     seenMounts: {
       isDone: () => looks >= 3,
       run: () => {
