@@ -24,6 +24,7 @@ import { commands, commandTable } from '../support/commands.js';
 import { stub } from '../support/stub.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import { loadPlugins, loadSettings } from '../../src/services/list.js';
+import { rowsOf } from '../support/untrusted-fields.js';
 
 const plugins = await loadPlugins();
 
@@ -208,6 +209,18 @@ describe('the documentation', () => {
     expect(Math.min(keys.length, paths.length)).toBeGreaterThan(20);
     const page = textOf('docs/formats.md');
     expect([...keys, ...paths].filter((name) => !page.includes(code(name)))).toEqual([]);
+  });
+
+  it('classifies each route of the link in docs/security.md', () => {
+    const pattern = /name: '([a-z-]+)',\s+action: |\broute\('([a-z-]+)'/g;
+    const declared = globSync('src/**/*.ts').flatMap((file) =>
+      Array.from(textOf(file).matchAll(pattern), ([, one, other]) => one ?? other),
+    );
+    expect(declared.toSorted()).toEqual(
+      rowsOf('The link')
+        .flatMap(([routes = []]) => routes)
+        .toSorted(),
+    );
   });
 
   it('names only files that exist', () => {

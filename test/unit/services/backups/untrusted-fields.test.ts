@@ -1,0 +1,35 @@
+import { manualBackupKind, scheduledBackupKind } from '../../../../src/services/backups/making/kinds.js';
+import { backupDefaultRecord, pruneRecord } from '../../../../src/services/backups/records.js';
+import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
+import { restoreKind } from '../../../../src/services/backups/restore/restore-kinds.js';
+import { backupFields } from '../../../../src/services/backups/volume-fields.js';
+import { Verifications } from '../../../../src/services/backups/watch/verification.js';
+import { stub } from '../../../support/stub.js';
+import { testUntrustedFields } from '../../../support/untrusted-fields.js';
+
+testUntrustedFields({
+  sources: 'src/services/backups/**/*.ts',
+  records: {
+    backupDefault: backupDefaultRecord,
+    prune: pruneRecord,
+    repository: repositoryRecord,
+    volume: backupFields,
+  },
+  kinds: {
+    'src/services/backups/making/kinds.ts': [manualBackupKind(stub({})), scheduledBackupKind(stub({}))],
+    'src/services/backups/watch/verification.ts': [new Verifications(stub({})).kind],
+    'src/operations/populating/populating-kind.ts': [restoreKind(stub({}))],
+  },
+  harmless: {
+    backup: 'repository dueAt node volumes run volume notes failures name id',
+    backupDefault: 'backupSchedule backupRepository since',
+    prune: 'at',
+    repository: 'name id node createdAt',
+    restore:
+      'labels repository name lineage run project periods due source time queue schedules nodes snapshot',
+    'scheduled backup': 'repository dueAt node volumes run volume notes failures name id',
+    verification: 'name id repository time',
+    volume:
+      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId',
+  },
+});

@@ -1,0 +1,12 @@
+import { failoverRecord, projectEviction } from '../../../../src/services/failover/failover-record.js';
+import { testUntrustedFields } from '../../../support/untrusted-fields.js';
+
+testUntrustedFields({
+  sources: 'src/services/failover/**/*.ts',
+  records: { failover: failoverRecord, projectEviction },
+  kinds: {},
+  harmless: {
+    failover: 'node standby problems volumes namesakes from problem',
+    projectEviction: 'to volumes',
+  },
+});
