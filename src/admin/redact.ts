@@ -4,7 +4,7 @@ import { isSecretName } from '../lib/secrets.js';
 /** Copies a JSON value and replaces secrets at any depth. The name of a field decides whether it is a secret. */
 export function redact<Value>(value: Value): Value;
 export function redact(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(redact);
+  if (Array.isArray(value)) return value.map(redact<unknown>);
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(
     Object.entries(value).map(([name, inner]) => [name, isSecretName(name) ? '[redacted]' : redact(inner)]),
