@@ -32,7 +32,8 @@ const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()]
 /** Pages for developers. */
 const maps = [
   'CONTRIBUTING.md',
-  ...globSync('src/**/README.md').toSorted(),
+  'src/README.md',
+  'src/admin/README.md',
   ...globSync('plugin/**/README.md').toSorted(),
   'test/README.md',
   ...globSync('docs/decisions/*.md').toSorted(),
