@@ -12,12 +12,12 @@ import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
  */
 export const sizeLimits = {
   multipleBytes: 4096,
-  minBytes: { ext4: 16 * 1024 ** 2, xfs: 300 * 1024 ** 2, btrfs: 128 * 1024 ** 2 },
+  minBytes: { ext4: 16 * 1024 ** 2, xfs: 300 * 1024 ** 2 },
   maxBytes: 64 * 1024 ** 4,
 } as const;
 
 /** The file systems that a volume can have. */
-export const fileSystems = ['ext4', 'xfs', 'btrfs'] as const;
+export const fileSystems = ['ext4', 'xfs'] as const;
 
 /** One of `fileSystems`. */
 export type FileSystem = (typeof fileSystems)[number];

@@ -181,9 +181,8 @@ const groups: readonly MetricGroup<Scrape>[] = [
             used_bytes: used,
             free_bytes: free,
             stalled_seconds: stalledMs / 1e3,
-            // btrfs does not count files.
-            files: files?.used,
-            free_files: files?.free,
+            files: files.used,
+            free_files: files.free,
           },
         ]),
       ),

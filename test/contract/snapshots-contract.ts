@@ -72,7 +72,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('keep a private copy that no list shows, and that leaves the name free', async () => {
       await pool.snapshots.capture(ctx, one, 'private', ignore);
-      const copy = await pool.snapshots.keepPrivate(ctx, one, 'private', undefined);
+      const copy = await pool.snapshots.keepPrivate(ctx, one, 'private');
       expect(await names()).toEqual([]);
       await expect(pool.snapshots.commit(ctx, one, labelOf('private'))).rejects.toMatchObject({
         code: 'not_found',
@@ -272,6 +272,15 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await exchange('second', 'third', { ...larger, generation: generation + 1 });
       expect(await world.read(one)).toBe('after a');
       expect(await names()).toEqual(['b', 'third']);
+    });
+
+    it('give a clone no data if the check of its first bytes refuses them', async () => {
+      await take('a');
+      const check = (head: Buffer) => Promise.reject(new Error(`refused ${String(head.length)} bytes`));
+      const cloning = pool.snapshots.clone(ctx, other, { origin: one, name: 'a', progress: ignore, check });
+      await expect(cloning).rejects.toThrow('refused 4096 bytes');
+      expect(await pool.sizeOf(other)).toBeNull();
+      expect(await contentOf('a')).toBe('a');
     });
 
     it('wipe only data that nobody uses, and can still roll it back', async () => {

@@ -364,7 +364,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
           if (device === undefined || data === undefined) return null;
           // A tenth is metadata.
           const used = sizeBytes / 10 + data;
-          return { device, data, used, free: sizeBytes - used, balloon: 0, files: null };
+          return { device, data, used, free: sizeBytes - used, balloon: 0, files: { used: 1, free: 1000 } };
         }),
       ),
     resizeBalloon: () => Promise.resolve(),

@@ -163,13 +163,14 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, pools:
       });
       return generationOf(volumeId);
     },
-    async clone(_ctx, { pool, volumeId, sizeBytes }, { origin, name, progress }) {
+    async clone(_ctx, { pool, volumeId, sizeBytes }, { check, name, origin, progress }) {
       if (world.backing.has(volumeId)) return;
       if (origin.pool !== pool) throw new AppError('invalid_argument', 'the origin is in another pool');
       const data = find(origin.volumeId, name)?.data;
       if (data === undefined) throw missingSnapshot(name);
       if (data.sizeBytes > sizeBytes) throw new AppError('invalid_argument', `snapshot ${name} is larger`);
       await copy(pool, data, progress);
+      await check?.(await pools.of(pool).readHead(origin));
       await effect(`clone ${volumeId}`, () => {
         writeData(world, volumeId, { ...data, sizeBytes });
       });

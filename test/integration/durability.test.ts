@@ -172,18 +172,6 @@ const CHANGES: readonly Change[] = [
     harmless: FIRST_GENERATION,
   },
   {
-    title: 'a clone that gets a new UUID',
-    before: (replica) => createWithSnapshot(otherVolume(replica)),
-    change: (replica) =>
-      pools.of(replica.pool).snapshots.clone(ctx, replica, {
-        origin: otherVolume(replica),
-        name: 'first',
-        progress: ignore,
-        prepare: (file) => appendFile(file, 'UUID'),
-      }),
-    harmless: FIRST_GENERATION,
-  },
-  {
     title: 'a new volume',
     before: () => Promise.resolve(),
     change: create,
@@ -332,9 +320,9 @@ it('a backup gets no private copy whose sync has failed', async () => {
   const failing = { isShared: false, synced: () => Promise.reject(new Error('the sync has failed')) };
   vi.spyOn(keeperJobs, 'copyFile').mockResolvedValue(failing);
   await pools.of(replica.pool).snapshots.capture(ctx, replica, 'private', ignore);
-  await expect(
-    pools.of(replica.pool).snapshots.keepPrivate(ctx, replica, 'private', undefined),
-  ).rejects.toThrow('the sync has failed');
+  await expect(pools.of(replica.pool).snapshots.keepPrivate(ctx, replica, 'private')).rejects.toThrow(
+    'the sync has failed',
+  );
 });
 
 it('the mounter syncs the new size of a file', async () => {

@@ -242,32 +242,14 @@ it.each(['xfs', 'btrfs'])('on %s, a thick volume has all of its blocks for itsel
   await expectThick(clone);
 });
 
-it('a clone gets its data only after `prepare` has succeeded', async () => {
-  const replica = await create('xfs');
-  await take(replica, 'a');
-  const clone = replicaIn('xfs', { volumeId: 'v222222222' });
-  const source = { origin: replica, name: 'a', progress: ignore };
-  const fail = () => Promise.reject(new Error('no new UUID'));
-  await expect(snapshotsOf(clone).clone(ctx, clone, { ...source, prepare: fail })).rejects.toThrow(
-    'no new UUID',
-  );
-  expect(await pools.of(clone.pool).sizeOf(clone)).toBeNull();
-  const prepare = (file: string) => fs.promises.writeFile(file, 'new', { flag: 'r+' });
-  await snapshotsOf(clone).clone(ctx, clone, { ...source, prepare });
-  expect([host.fileOf(clone), fileOf(replica, 'a')].map((file) => run('head', '-c3', file))).toEqual([
-    'new',
-    '\0\0\0',
-  ]);
-});
-
 it('a clone does not replace data that has come back from the trash during its copy', async () => {
   const replica = await create('xfs');
   await take(replica, 'a');
   const clone = await create('xfs', { volumeId: 'v222222222' });
   host.write(clone, 'of the user');
   await pools.of(clone.pool).trash(clone, '');
-  const prepare = () => pools.of(clone.pool).restore(clone);
-  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
+  const check = () => pools.of(clone.pool).restore(clone);
+  await snapshotsOf(clone).clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, check });
   expect(host.read(clone)).toBe('of the user');
 });
 
@@ -528,7 +510,7 @@ it('an exchange waits for a clone that copies its snapshot', async () => {
   await take(replica, 'a');
   const clone = replicaIn('ext4', { volumeId: 'v222222222' });
   const [copying, mayEnd] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
-  const prepare = () => {
+  const check = () => {
     copying.resolve(undefined);
     return mayEnd.promise;
   };
@@ -536,7 +518,7 @@ it('an exchange waits for a clone that copies its snapshot', async () => {
     origin: replica,
     name: 'a',
     progress: ignore,
-    prepare,
+    check,
   });
   await copying.promise;
   const exchanging = exchange(replica, 'a');

@@ -23,8 +23,8 @@ afterAll(() => rm(programs, { recursive: true }));
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
 const TIB = 2 ** 40;
-type Type = 'ext4' | 'xfs' | 'btrfs';
-const types: readonly Type[] = ['ext4', 'xfs', 'btrfs'];
+type Type = 'ext4' | 'xfs';
+const types: readonly Type[] = ['ext4', 'xfs'];
 const execute = promisify(execFile);
 const run = async (program: string, ...args: string[]) => (await execute(program, args)).stdout.trim();
 
@@ -95,8 +95,6 @@ it.each<[type: Type, sizeBytes: number, mkfs: string[]]>([
   ['xfs', 512 * MIB, []],
   ['xfs', 100 * GIB, ['-m', 'reflink=0']],
   ['xfs', 2 * TIB, ['-m', 'rmapbt=1']],
-  ['btrfs', 512 * MIB, []],
-  ['btrfs', 2 * TIB, []],
 ])('%s of %d bytes takes what is written, also while it is in memory, and nothing else %j', async (...of) => {
   const { measure, write, sync } = await mountNew(...of);
   const empty = await measure();
@@ -105,7 +103,6 @@ it.each<[type: Type, sizeBytes: number, mkfs: string[]]>([
   await write('file', 20 * MIB);
   const dirty = await measure();
   expect((empty.free - dirty.free) / MIB).toBeCloseTo(20, 0);
-  // btrfs writes to some of the blocks that mkfs has allocated.
   expect(Math.abs(empty.growth - dirty.growth - 20 * MIB)).toBeLessThan(5 * MIB);
   await sync();
   expect((await measure()).pending).toBeLessThan(MIB);
@@ -124,14 +121,11 @@ it.each(types)('a balloon in %s takes free space, and gives all of it back', asy
   const { free } = await measure();
   for (const size of [100, 300, 200, 0]) {
     await resize(size * MIB);
-    // btrfs frees blocks when its transaction ends, or when somebody needs them.
     await sync();
     const now = await measure();
     expect(now.balloon / MIB).toBeCloseTo(size, 0);
-    // btrfs also allocates space for metadata, and frees an extent only when nothing of it is left.
-    const tolerance = type === 'btrfs' ? 64 * MIB : MIB;
-    expect(free - now.free - now.balloon).toBeLessThan(tolerance);
-    expect(now.pending).toBeLessThan(tolerance);
+    expect(free - now.free - now.balloon).toBeLessThan(MIB);
+    expect(now.pending).toBeLessThan(MIB);
   }
   // More than there is: it takes what there is, so nobody can write more than the pool has.
   await write('file', 20 * MIB);
@@ -141,7 +135,6 @@ it.each(types)('a balloon in %s takes free space, and gives all of it back', asy
   expect((await stat(balloonFile)).blocks).toBe(0);
 });
 
-/** At this size, btrfs mixes data and metadata. So small writes also use up the space that it needs to shorten a file. */
 async function mountFull(type: Type) {
   const volume = await mountNew(type, 400 * MIB);
   await volume.write('kept', MIB);
@@ -165,23 +158,11 @@ it.each(types)(
   },
 );
 
-it('a completely full btrfs keeps a balloon that is still needed, and shrinks it after a file is deleted', async () => {
-  const { measure, resize, balloonFile, mountpoint } = await mountFull('btrfs');
-  const { ino } = await stat(balloonFile);
-  // Whether the kernel finds the space for this depends on its version.
-  await resize(100 * MIB).catch(() => undefined);
-  expect((await stat(balloonFile)).ino).toBe(ino);
-  await rm(path.join(mountpoint, 'big'));
-  await resize(100 * MIB);
-  expect((await measure()).balloon / MIB).toBeCloseTo(100, 0);
-});
-
 it.each<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
   ['ext4', 100 * GIB, []],
   ['ext4', 10 * GIB, ['-m', '5'], 200_000],
   ['ext4', 10 * GIB, [], 0],
   ['xfs', 2 * TIB, []],
-  ['btrfs', 100 * GIB, []],
 ])('%s of %d bytes can store what its balloon leaves free %j', async (type, sizeBytes, mkfs, keptBlocks) => {
   const { measure, write, sync, resize, mountpoint } = await mountNew(type, sizeBytes, mkfs);
   if (keptBlocks !== undefined) {

@@ -57,7 +57,7 @@ test('a volume keeps its data between containers until it is removed', async () 
 });
 
 test('writers get "No space left" when the pool is full, and continue when it has space again', async () => {
-  const kinds = ['ext4', 'xfs', 'btrfs'];
+  const kinds = ['ext4', 'xfs'];
   for (const fs of kinds) {
     await createVolume(host, fs, { fs, pool: 'small', size: '2G' });
     await startIdle(host, `on-${fs}`, fs);
@@ -90,7 +90,7 @@ test('writers get "No space left" when the pool is full, and continue when it ha
 test('an invalid option is rejected with its name, value and the allowed values, and no volume is created', async () => {
   const refused = await host.docker('volume', 'create', '-d', 'openebs', '-o', 'fs=ntfs', 'wrong');
   expect(refused.code).not.toBe(0);
-  expect(refused.stderr).toMatch(/fs.*ntfs.*ext4.*xfs.*btrfs/s);
+  expect(refused.stderr).toMatch(/fs.*ntfs.*ext4.*xfs/s);
   await expectTraces(host, before);
 });
 

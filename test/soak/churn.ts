@@ -9,7 +9,7 @@ import type { LabHost } from '../support/lab.js';
  * @throws Error if the checksum is wrong, or if a step does not succeed in time
  */
 export async function churnFor(host: LabHost, round: number): Promise<void> {
-  const fs = (['ext4', 'xfs', 'btrfs'] as const)[round % 3] ?? 'ext4';
+  const fs = (['ext4', 'xfs'] as const)[round % 2] ?? 'ext4';
   const name = `churn-${String(round)}`;
 
   const until = (what: string, ...args: string[]): Promise<unknown> =>

@@ -153,7 +153,6 @@ async function checkFileSystems(): Promise<void> {
     const check = {
       ext4: ['e2fsck', '-fn', file],
       xfs: ['xfs_repair', '-n', '-f', file],
-      btrfs: ['btrfs', 'check', '--readonly', file],
     }[status.fs];
     const result = await host.shell((check ?? []).join(' '));
     expect(result.code, `${name}: ${failure('the file system check', result)}`).toBe(0);
@@ -194,7 +193,6 @@ async function startWorkloads(): Promise<void> {
     await startDatabase(host, 'database'),
     await startBlocks(host, 'blocks-ext4', { size: '400M' }),
     await startBlocks(host, 'blocks-xfs', { size: '400M', fs: 'xfs', access: 'iscsi' }),
-    await startBlocks(host, 'blocks-btrfs', { size: '400M', fs: 'btrfs' }),
     await startBlocks(host, 'blocks-shared', { size: '400M', pool: 'instant' }),
     await startLoad(host, 'load', { size: '400M', access: 'iscsi' }),
   ];

@@ -146,7 +146,7 @@ test(`volumes move between hosts for ${String(minutes)} minutes without data los
   copy = await startLabHost({ name: 'copy', images: false });
   await copy.powerOff();
   const volumes: Moving[] = [];
-  for (const [index, fs] of (['ext4', 'xfs', 'btrfs'] as const).entries()) {
+  for (const [index, fs] of (['ext4', 'xfs'] as const).entries()) {
     const host = hosts[index % hosts.length]!;
     await createVolume(host, `moving-${fs}`, { fs, size: '400M' });
     volumes.push({ name: `moving-${fs}`, home: host, host: hosts[0]!, acked: 0 });

@@ -39,8 +39,7 @@ const spaceReport = z.object({
   /** The part of `used` that files take. */
   data: bytes.optional(),
   free: bytes,
-  /** Null if the file system has no limit on the number of files. */
-  files: z.object({ used: z.number(), free: z.number() }).nullable(),
+  files: z.object({ used: z.number(), free: z.number() }),
   /** What has run out: the volume's own space, that of its pool, or its number of files. Null: nothing. */
   full: z.enum(['space', 'pool', 'files']).nullable(),
 });

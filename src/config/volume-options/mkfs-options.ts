@@ -1,5 +1,5 @@
 /**
- * The `mkfs` option: which arguments users may pass to mkfs.ext4, mkfs.xfs and mkfs.btrfs.
+ * The `mkfs` option: which arguments users may pass to mkfs.ext4 and mkfs.xfs.
  *
  * Any user who may create volumes controls this string, and it becomes arguments of a root process. So only listed flags and
  * values are allowed.
@@ -10,24 +10,23 @@
  *   writing, or uses another device (-F -f -n -r -J device= -l logdev= -E offset= -U ...).
  * - Each flag appears at most once.
  *
- * Flags that the driver sets itself (ext4 -E and -q, xfs and btrfs -K) are rejected, because they would override the driver's
+ * Flags that the driver sets itself (ext4 -E and -q, xfs -K) are rejected, because they would override the driver's
  * values. For example, the driver disables the discard during mkfs, because discarding a large volume takes longer than Docker
  * waits.
  *
- * Combinations that only the tool rejects (btrfs -M with unequal -m and -d) are accepted here: the first mount fails with the
- * tool's message.
+ * Combinations that only the tool rejects are accepted here: the first mount fails with the tool's message.
  */
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
 import { assignments, features, label, matching, oneOf, wholeNumber, type ValueRule } from './value-rule.js';
 import type { FileSystem } from '../values.js';
 
-/** The allowed flags, each with the rule for its value; null for a flag without a value. */
-type Flags = ReadonlyMap<string, ValueRule | null>;
+/** The allowed flags, each with the rule for its value. */
+type Flags = ReadonlyMap<string, ValueRule>;
 
 const bit = oneOf('0', '1');
 
-const ext4: Flags = new Map<string, ValueRule | null>([
+const ext4: Flags = new Map<string, ValueRule>([
   ['-m', matching(/^([0-4]?\d(\.\d{1,2})?|50)$/, 'a percentage from 0 to 50')],
   ['-i', wholeNumber(1024, 67_108_864)],
   ['-I', oneOf('256', '512', '1024')],
@@ -63,7 +62,7 @@ const ext4: Flags = new Map<string, ValueRule | null>([
   ],
 ]);
 
-const xfs: Flags = new Map<string, ValueRule | null>([
+const xfs: Flags = new Map<string, ValueRule>([
   ['-m', assignments({ reflink: bit, finobt: bit, rmapbt: bit, bigtime: bit, inobtcount: bit })],
   [
     '-i',
@@ -80,31 +79,17 @@ const xfs: Flags = new Map<string, ValueRule | null>([
   ['-L', label(12)],
 ]);
 
-const profile = oneOf('single', 'dup');
-
-const btrfs: Flags = new Map<string, ValueRule | null>([
-  ['-L', label(64)],
-  ['-M', null],
-  ['-n', oneOf('4096', '8192', '16384', '32768', '65536', '4k', '8k', '16k', '32k', '64k')],
-  ['-m', profile],
-  ['-d', profile],
-  ['-O', features('extref', 'skinny-metadata', 'no-holes', 'free-space-tree', 'quota', 'block-group-tree')],
-  ['--csum', oneOf('crc32c', 'xxhash', 'sha256', 'blake2')],
-]);
-
-const flagsOf: Readonly<Record<FileSystem, Flags>> = { ext4, xfs, btrfs };
+const flagsOf: Readonly<Record<FileSystem, Flags>> = { ext4, xfs };
 
 /** Lists the allowed flags of a file system's mkfs, for users. */
 export function describeMkfsOptions(fs: FileSystem): string {
-  return Array.from(flagsOf[fs], ([flag, rule]) => (rule === null ? flag : `${flag} VALUE`)).join(', ');
+  return Array.from(flagsOf[fs].keys(), (flag) => `${flag} VALUE`).join(', ');
 }
 
-/** Splits `-m0` and `--csum=xxhash` into flag and value. Returns other tokens unchanged. */
+/** Splits `-m0` into flag and value. Returns other tokens unchanged. */
 function splitFlag(flags: Flags, token: string): readonly string[] {
-  const equals = token.indexOf('=');
-  if (token.startsWith('--') && equals > 0) return [token.slice(0, equals), token.slice(equals + 1)];
   const short = token.slice(0, 2);
-  return token.length > 2 && flags.get(short) ? [short, token.slice(2)] : [token];
+  return token.length > 2 && flags.has(short) ? [short, token.slice(2)] : [token];
 }
 
 function rejection(fs: FileSystem, problem: string, allowed: string): AppError {
@@ -126,7 +111,6 @@ export function parseMkfsOptions(fs: FileSystem, text: string): string[] {
     if (rule === undefined) throw rejection(fs, `${quote(flag)} is not allowed`, describeMkfsOptions(fs));
     if (seen.has(flag)) throw rejection(fs, `${flag} is given twice`, 'each flag once');
     seen.add(flag);
-    if (rule === null) continue;
     const value = left.next().value ?? '';
     if (!rule.accepts(value)) throw rejection(fs, `${flag} ${quote(value)} is not allowed`, rule.allowed);
   }

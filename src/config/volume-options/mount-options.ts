@@ -5,8 +5,8 @@ import type { FileSystem } from '../values.js';
 
 /**
  * The `mount` option: an allow-list, as in mkfs-options.ts. These options are excluded on purpose:
- * - options that name a device or a path (journal_path, logdev, device, subvol)
- * - options that skip recovery or checks (norecovery, nouuid, degraded, rescue)
+ * - options that name a device or a path (journal_path, logdev)
+ * - options that skip recovery or checks (norecovery, nouuid)
  * - errors=panic, which stops the host
  * - `ro`, because the driver must create the volume's root directory. For read-only containers Docker has `-v NAME:/path:ro`.
  */
@@ -35,10 +35,6 @@ const common = [
   'nodiscard',
 ];
 const commitSeconds = wholeNumber(1, 900);
-const compression = matching(
-  /^(no|lzo|zlib(:[1-9])?|zstd(:([1-9]|1[0-5]))?)$/,
-  'no|lzo|zlib[:1-9]|zstd[:1-15]',
-);
 
 const rulesOf: Readonly<Record<FileSystem, Rules>> = {
   ext4: rules(
@@ -92,36 +88,6 @@ const rulesOf: Readonly<Record<FileSystem, Rules>> = {
       allocsize: matching(/^(4|8|16|32|64|128|256|512)k$|^(1|2|4|8|16|32|64|128|256|512)m$|^1g$/, '4k to 1g'),
       logbsize: oneOf('32k', '64k', '128k', '256k'),
       logbufs: wholeNumber(2, 8),
-    },
-  ),
-  btrfs: rules(
-    [
-      ...common,
-      'compress',
-      'compress-force',
-      'autodefrag',
-      'noautodefrag',
-      'ssd',
-      'nossd',
-      'acl',
-      'noacl',
-      'datacow',
-      'nodatacow',
-      'datasum',
-      'nodatasum',
-      'barrier',
-      'nobarrier',
-      'flushoncommit',
-      'noflushoncommit',
-      'space_cache',
-    ],
-    {
-      commit: commitSeconds,
-      compress: compression,
-      'compress-force': compression,
-      discard: oneOf('sync', 'async'),
-      max_inline: wholeNumber(0, 4096),
-      space_cache: oneOf('v1', 'v2'),
     },
   ),
 };

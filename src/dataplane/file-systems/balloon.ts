@@ -4,10 +4,9 @@
  * volumes/space/balloons.ts decides its size.
  */
 import { constants } from 'node:fs';
-import { type FileHandle, lstat, open, readdir, readFile, rename, statfs } from 'node:fs/promises';
+import { type FileHandle, lstat, open, readFile, rename, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
 import { mustRun } from '../command.js';
 import type { MountEntry } from '../../lib/mount-info.js';
 import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
@@ -25,8 +24,7 @@ export interface FileSystemSpace {
 export interface Measured extends FileSystemSpace {
   /** The part of `used` that files take, as far as the file system tells it from its own metadata. */
   readonly data?: number | undefined;
-  /** Null if the file system has no limit on the number of files. */
-  readonly files: Files | null;
+  readonly files: Files;
   /** The block device that is mounted. */
   readonly device: string;
 }
@@ -41,12 +39,6 @@ export interface Files {
 export const BALLOON = '.balloon';
 /** Does not follow links, because the backing file may come from an untrusted source. */
 const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-const BTRFS = '/sys/fs/btrfs';
-/**
- * btrfs writes changed metadata to other blocks before it frees the old ones, so it may need as much space again. It allocates
- * far more than that, which does not count as used: otherwise half of a small pool would stay unused.
- */
-const MAX_METADATA_BYTES = 256 * 2 ** 20;
 
 /**
  * Creates the empty balloon.
@@ -88,13 +80,12 @@ const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
  */
 export async function limitUnwritten(
   ctx: Ctx,
-  { source, type }: Pick<MountEntry, 'source' | 'type'>,
+  source: string,
   hasBalloon: boolean,
   isSlow = false,
 ): Promise<void> {
   try {
-    const device = path.join('/sys/block', path.basename(source));
-    const settings = path.join(type === 'btrfs' ? await btrfsOn(source) : device, 'bdi');
+    const settings = path.join('/sys/block', path.basename(source), 'bdi');
     if (!hasBalloon && Number(await readFile(path.join(settings, 'strict_limit'), 'utf8')) === 0) return;
     const limits = isSlow ? SLOW : UNWRITTEN;
     for (const [name, value] of Object.entries(hasBalloon ? limits : UNLIMITED))
@@ -120,7 +111,6 @@ export async function resizeBalloon(ctx: Ctx, mountpoint: string, bytes: number)
 export async function measureSpace(mount: MountEntry, deviceBytes: number): Promise<Measured> {
   const file = await lstat(path.join(mount.mountpoint, BALLOON)).catch(() => null);
   const balloon = (file?.blocks ?? 0) * 512;
-  if (mount.type === 'btrfs') return measureBtrfs(mount, deviceBytes, balloon);
   const space = await statfs(mount.mountpoint);
   const { bavail, bfree, blocks, bsize, files, ffree } = space;
   // Includes the blocks that only root may use, because many containers run as root.
@@ -129,65 +119,4 @@ export async function measureSpace(mount: MountEntry, deviceBytes: number): Prom
   const used = Math.max(0, deviceBytes - bfree * bsize - balloon);
   const data = Math.max(0, (blocks - bfree) * bsize - balloon);
   return { free, balloon, used, data, files: { used: files - ffree, free: ffree }, device: mount.source };
-}
-
-/** Does not use statfs(2): on btrfs it lags by one transaction, and reports space for metadata as free. */
-async function measureBtrfs({ source }: MountEntry, deviceBytes: number, balloon: number): Promise<Measured> {
-  const allocation = path.join(await btrfsOn(source), 'allocation');
-  const entries = await readdir(allocation, { withFileTypes: true });
-  const kinds = entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
-  const groups = await Promise.all(kinds.map((kind) => readGroup(path.join(allocation, kind))));
-  const data = Math.max(0, (groups.find(({ isForData }) => isForData)?.usedOnDevice ?? 0) - balloon);
-  return { ...sumGroups(groups, deviceBytes, balloon), data, files: null, device: source };
-}
-
-/**
- * Returns the directory in which the kernel describes the btrfs on this device.
- * @throws `unavailable`
- */
-async function btrfsOn(source: string): Promise<string> {
-  const device = path.basename(source);
-  for (const id of await readdir(BTRFS))
-    if ((await lstat(path.join(BTRFS, id, 'devices', device)).catch(() => null)) !== null)
-      return path.join(BTRFS, id);
-  throw new AppError('unavailable', `cannot measure the btrfs on ${source}: ${BTRFS} does not list it`);
-}
-
-/**
- * Space that btrfs has allocated for one type of blocks. Metadata takes twice its size on the device: btrfs stores two copies.
- */
-interface BlockGroup {
-  readonly isForData: boolean;
-  readonly onDevice: number;
-  readonly usedOnDevice: number;
-  readonly reserved: number;
-  readonly free: number;
-}
-
-async function readGroup(directory: string): Promise<BlockGroup> {
-  const read = async (name: string) => Number(await readFile(path.join(directory, name), 'utf8'));
-  const reserved =
-    (await read('bytes_reserved')) + (await read('bytes_may_use')) + (await read('bytes_pinned'));
-  return {
-    isForData: ['data', 'mixed'].includes(path.basename(directory)),
-    onDevice: await read('disk_total'),
-    usedOnDevice: await read('disk_used'),
-    reserved,
-    free: (await read('total_bytes')) - (await read('bytes_used')) - reserved,
-  };
-}
-
-function sumGroups(groups: readonly BlockGroup[], deviceBytes: number, balloon: number): FileSystemSpace {
-  const sum = (of: (group: BlockGroup) => number) => groups.reduce((total, group) => total + of(group), 0);
-  const unallocated = deviceBytes - sum(({ onDevice }) => onDevice);
-  const free = unallocated + sum((group) => (group.isForData ? group.free : 0));
-  const used = sum(({ isForData, usedOnDevice, reserved }) => usedOnDevice + (isForData ? reserved : 0));
-  const metadata = sum((group) =>
-    group.isForData ? 0 : Math.min(group.usedOnDevice, group.onDevice - group.usedOnDevice),
-  );
-  return {
-    free: Math.max(0, free),
-    balloon,
-    used: Math.max(0, used - balloon) + Math.min(metadata, MAX_METADATA_BYTES),
-  };
 }

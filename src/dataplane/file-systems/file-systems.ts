@@ -56,7 +56,6 @@ const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
   ext4: ['dioread_lock', 'discard'],
   // nouuid: the host may have a copy of the volume mounted. The lock of the backing file already prevents a second mount.
   xfs: ['discard', 'nouuid'],
-  btrfs: ['discard'],
 };
 
 /** Discarded blocks of a thick volume would return to the pool. */
@@ -191,7 +190,7 @@ function balloonRequests(
         const entry = await entryOf(mountpoint);
         if (!entry) return;
         if (slowed.has(mountpoint)) slowed.set(mountpoint, bytes > 0);
-        else await limitUnwritten(ctx, entry, bytes > 0);
+        else await limitUnwritten(ctx, entry.source, bytes > 0);
         const mounted = { device: entry.source, directory: mountpoint, type: entry.type };
         if (await mounter.resizeBalloon(ctx, mounted, bytes)) return;
         const resizing = onVolume(mountpoint, () => resizeBalloon(ctx, mountpoint, bytes));
@@ -200,7 +199,7 @@ function balloonRequests(
     async slowWriters(ctx: Ctx, mountpoint: string) {
       const limit = async (hasBalloon: boolean, isSlow: boolean) => {
         const entry = await entryOf(mountpoint).catch(() => null);
-        if (entry) await limitUnwritten(ctx, entry, hasBalloon, isSlow);
+        if (entry) await limitUnwritten(ctx, entry.source, hasBalloon, isSlow);
       };
       slowed.set(mountpoint, true);
       await limit(true, true);
@@ -259,8 +258,8 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
         const remedy = `a program on this host uses files of the volume: find it with "fuser -vm ${source}", and stop it`;
         throw new AppError(code, `${message}: ${remedy}`, { cause: reason });
       });
-    // Other programs may use the device next. The limit of a btrfs ends with the mount.
-    if (entry.type !== 'btrfs') await limitUnwritten(ctx, entry, false);
+    // Other programs may use the device next.
+    await limitUnwritten(ctx, source, false);
   }
   await failPoint('before mountpoint remove');
   for (const directory of [pin, staging, mountpoint]) await removeMountpoint(directory);
@@ -340,7 +339,7 @@ async function mount(
     );
     return false;
   });
-  await limitUnwritten(ctx, { source: device, type: volume.fs }, hasBalloon);
+  await limitUnwritten(ctx, device, hasBalloon);
 }
 
 async function entryOf(mountpoint: string): Promise<MountEntry | null> {

@@ -14,7 +14,7 @@ const XFS_BLOCKS_PER_GROUP = 84;
 const MAX_XFS_GROUPS = 1024;
 
 /**
- * Checks that the file system that begins with these bytes can grow to this size. Blank data and btrfs have no limit.
+ * Checks that the file system that begins with these bytes can grow to this size. Blank data has no limit.
  * @param growsMounted true if the kernel grows it; false if resize2fs does
  * @throws `invalid_argument`
  */

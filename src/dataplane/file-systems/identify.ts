@@ -15,7 +15,7 @@ export interface FoundFileSystem {
   readonly sectorBytes: SectorBytes;
 }
 
-/** Returns null unless the first bytes of a disk have the signature of exactly one file system. ext2 and ext3 count as ext4. */
+/** Returns null unless the first bytes of a disk have the signature of exactly one file system, which volumes can have. ext2 and ext3 count as ext4. */
 export function identifyFileSystem(head: Buffer): FoundFileSystem | null {
   if (head.length < IDENTIFYING_BYTES) return null;
   const hasText = (offset: number, text: string) =>
@@ -25,6 +25,7 @@ export function identifyFileSystem(head: Buffer): FoundFileSystem | null {
     found.push({ fs: 'ext4', sectorBytes: head.readUInt32LE(EXT.logBlockSize) < 2 ? 512 : 4096 });
   if (hasText(0, 'XFSB'))
     found.push({ fs: 'xfs', sectorBytes: head.readUInt16BE(XFS_SECTOR_SIZE) < 4096 ? 512 : 4096 });
-  if (hasText(BTRFS_MAGIC, '_BHRfS_M')) found.push({ fs: 'btrfs', sectorBytes: 4096 });
+  // Another signature beside that of a btrfs may be what is left of an earlier file system.
+  if (hasText(BTRFS_MAGIC, '_BHRfS_M')) return null;
   return found.length === 1 ? (found[0] ?? null) : null;
 }

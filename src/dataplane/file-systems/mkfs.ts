@@ -115,17 +115,7 @@ export function mkfsArguments(volume: VolumeSpec): string[] {
   // Another host may have written the record, and `-d DIRECTORY` would copy files of this one into the volume.
   const mkfsOptions = parseMkfsOptions(fs, volume.mkfsOptions.join(' '));
   if (fs === 'ext4') return [...ext4Arguments(volume), ...withFeatures(mkfsOptions)];
-  if (fs === 'xfs') return [...xfsArguments(volume), ...mkfsOptions];
-  return [...btrfsArguments(volume), ...mkfsOptions];
-}
-
-/** With separate areas for data and metadata, btrfs keeps 81 MiB for itself: two thirds of the smallest volume. */
-const MIXED_BELOW_BYTES = GIB / 2;
-
-function btrfsArguments({ mkfsOptions, sizeBytes }: VolumeSpec): string[] {
-  // One area for both allows only one node size and one profile.
-  const choosesLayout = ['-n', '-m', '-d'].some((flag) => mkfsOptions.includes(flag));
-  return ['-q', '-K', ...(sizeBytes < MIXED_BELOW_BYTES && !choosesLayout ? ['-M'] : [])];
+  return [...xfsArguments(volume), ...mkfsOptions];
 }
 
 function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeSpec): string[] {

@@ -113,7 +113,7 @@ export interface Pool {
   usage(replica: ReplicaKey): Promise<ReplicaUsage | null>;
   /** Returns only `allocatedBytes` of `usage`. It does not open the data, so a list of all volumes can call it. */
   allocatedBytes(replica: ReplicaKey): Promise<number | null>;
-  /** Returns the first 4,096 bytes of the data, in which ext4 and xfs describe their layout. Call `verify` first. */
+  /** Returns the first `HEAD_BYTES` of the data. Call `verify` first. */
   readHead(replica: ReplicaKey): Promise<Buffer>;
   /**
    * Deletes the data and its snapshots for good, also from the trash, and what the pool has received of the volume. Missing data counts
@@ -141,6 +141,9 @@ export interface Pool {
    */
   findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
 }
+
+/** In this many bytes at its start, an ext4 or xfs describes its layout. */
+export const HEAD_BYTES = 4096;
 
 /** Makes a file system in the blank file at this path of the plugin. Returns false if it has left the file blank. */
 export type Format = (file: string) => Promise<boolean>;

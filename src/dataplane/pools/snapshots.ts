@@ -42,15 +42,9 @@ export interface Snapshots {
   /**
    * Hands the capture with this name over to the caller, in place of `commit`. It never becomes a snapshot, and a restart of the
    * plugin deletes it.
-   * @param prepare changes its data first, as for a clone
    * @throws `not_found` if there is no capture: capture again
    */
-  keepPrivate(
-    ctx: Ctx,
-    replica: Replica,
-    name: string,
-    prepare: CloneSource['prepare'],
-  ): Promise<PrivateCopy>;
+  keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy>;
   /** Deletes the capture with this name, if there is one. Never deletes a snapshot. */
   discard(replica: ReplicaKey, name: string): Promise<void>;
   /**
@@ -193,9 +187,8 @@ export interface CloneSource {
   /** The snapshot of `origin`. */
   readonly name: string;
   readonly progress: Progress;
-  /** Changes the new data before the replica gets it, for example the UUID of its file system. `file` is a path of the plugin,
-   * and has at least the first 68 KiB of the data. */
-  readonly prepare?: ((file: string) => Promise<void>) | undefined;
+  /** Can refuse the data before the replica gets it. `head` is what `Pool.readHead` would return. */
+  readonly check?: ((head: Buffer) => Promise<void>) | undefined;
 }
 
 /** Returns the error for a snapshot that does not exist. */

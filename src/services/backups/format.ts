@@ -8,6 +8,7 @@
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
+import { fileSystems } from '../../config/values.js';
 import { configurationShape } from '../projects/manifest.js';
 
 /** Where a backup has the files of its volume. */
@@ -150,4 +151,14 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
   });
   return parsed.success ? parsed.data : null;
+}
+
+const FILE_SYSTEM_OPTIONS = ['fs', 'mkfs', 'mount'];
+
+/** True if the option depends on a file system that volumes cannot have. The files of a backup fit any other one. */
+export function needsUnknownFileSystem({ options }: VolumeDescription, option: string): boolean {
+  const { fs } = options;
+  return (
+    FILE_SYSTEM_OPTIONS.includes(option) && fs !== undefined && !fileSystems.some((known) => known === fs)
+  );
 }

@@ -9,7 +9,7 @@
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
-import { prepareClone } from '../../dataplane/file-systems/cloned.js';
+import { rejectExcessiveGrowth } from '../../dataplane/file-systems/growth-limits.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
@@ -162,8 +162,9 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
   const replica = replicaOf(volume);
   await clone.saveCheckpoint(ctx, { pool: replica.pool });
   await targets.startKeeper(ctx);
-  const growsToBytes = mustFileSystemGrow(volume) ? replica.sizeBytes : null;
-  const cloned = { fs: volume.fs, growsToBytes, growsMounted: await grower.canGrow(volume.fs) };
+  const checkGrowth = async (head: Buffer) => {
+    rejectExcessiveGrowth(head, replica.sizeBytes, await grower.canGrow(volume.fs));
+  };
   using room = await snapshotSpace.reserve(ctx, { action: 'clone', volume, source });
   await pools.of(replica.pool).snapshots.clone(ctx, replica, {
     origin: pending.origin,
@@ -172,7 +173,7 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
       room.progress(doneBytes, totalBytes);
       clone.reportProgress(doneBytes, totalBytes);
     },
-    prepare: volume.formatted ? (file) => prepareClone(file, cloned) : undefined,
+    check: volume.formatted && mustFileSystemGrow(volume) ? checkGrowth : undefined,
   });
 };
 

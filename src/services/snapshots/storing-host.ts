@@ -1,6 +1,5 @@
 /** The part of snapshots on the controller of a volume: it captures, commits, lists and deletes for any host. */
 import type { Ctx } from '../../context.js';
-import { prepareClone } from '../../dataplane/file-systems/cloned.js';
 import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
 import { missingCapture, type PrivateCopy, type SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
@@ -194,13 +193,10 @@ class Captures {
     return this.#work(caller, key, async (ctx, capture) => {
       const { name, room, volume } = capture;
       await room.confirm(ctx);
-      const cloned = { fs: volume.fs, growsToBytes: null, growsMounted: false };
-      const prepare = volume.formatted ? (file: string) => prepareClone(file, cloned) : undefined;
       capture.copy = await poolOf(this.#deps.pools, volume).snapshots.keepPrivate(
         ctx,
         replicaOf(volume),
         name,
-        prepare,
       );
       await failPoint('after private snapshot');
     });

@@ -119,7 +119,7 @@ export class Converger {
     await this.#execute[step](ctx, situation);
   }
 
-  /** Gives up on a volume that never settles. In a full pool, for example, btrfs becomes read-only again at every mount. */
+  /** Gives up on a volume that never settles. In a full pool, for example, a file system can become read-only again at every mount. */
   async #rejectAsUnstable(name: string): Promise<never> {
     const text = `volume ${name} is unstable: the plugin gave up after ${String(MAX_ROUNDS)} attempts to create, mount, unmount or remove it. Check the log of the plugin, then try again`;
     const failure = new AppError('internal', text);

@@ -53,7 +53,7 @@ function failedCopyOf(volume: VolumeRecord): string[] {
 
 function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {
   const described = { ...optionsOf(volume), name: volume.name, sizeBytes: fileSystemBytesOf(volume) };
-  return full === null ? [] : [fullText(full, described, files?.used ?? 0)];
+  return full === null ? [] : [fullText(full, described, files.used)];
 }
 
 function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {

@@ -90,7 +90,7 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly usedBytes?: number;
   /** Space that can still be written. */
   readonly freeBytes?: number;
-  /** Number of files and directories. Missing also for btrfs, which does not count them. */
+  /** Number of files and directories. */
   readonly files?: number;
   /** Number of files that can still be created. */
   readonly freeFiles?: number;

@@ -163,5 +163,5 @@ function spaceOf(
   // Without an epoch, no host has ever mounted it.
   if (space === null) return epoch === 0 && from === '' ? { usedBytes: 0 } : {};
   const { used, free, files } = space;
-  return { usedBytes: used, freeBytes: free, ...(files && { files: files.used, freeFiles: files.free }) };
+  return { usedBytes: used, freeBytes: free, files: files.used, freeFiles: files.free };
 }

@@ -102,7 +102,7 @@ const GROWTH_BYTES = 4 * 2 ** 20;
 const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
 /** Pause before a volume whose balloon could not be resized is measured again. */
 const RETRY_MS = 1000;
-/** Pause after a change before all is measured once more: btrfs counts freed space as used until its next commit, after 30 s. */
+/** Pause after a change before all is measured once more: a pool on btrfs counts freed space as used until its next commit, after 30 s. */
 const SETTLE_MS = 35_000;
 /** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
 const ROUNDS = 4;

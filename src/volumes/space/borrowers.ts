@@ -23,7 +23,7 @@ export class Borrowers {
     const earlier = this.#before.get(diskId);
     const firstOf = (now: Borrower) => {
       const first = earlier?.get(now.id);
-      // btrfs counts what a balloon has freed as used, until its next commit.
+      // Only what it has written since its balloon last changed, or since it last deleted files, counts.
       return first?.balloon === now.balloon && first.used <= now.used ? first : now;
     };
     this.#before.set(diskId, new Map(volumes.map((now) => [now.id, firstOf(now)])));

@@ -238,7 +238,7 @@ export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use)
   const isFull = free < Math.min(FULL_BYTES, sizeBytes / 100);
   if (isFull && isPoolFull) return 'pool';
   if (isFull && balloon <= FULL_BYTES) return 'space';
-  return files?.free === 0 ? 'files' : null;
+  return files.free === 0 ? 'files' : null;
 }
 
 /**

@@ -18,7 +18,7 @@ export type Users = 'counted' | 'uncertain' | 'unknown';
  * into a new volume before it lists the container. During that copy ext4 writes its journal every 5 s, and Linux writes other
  * changes after 30 s.
  */
-const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000, btrfs: 40_000 };
+const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000 };
 
 /** How long a check waits for the state of a container. Meanwhile, mounts and unmounts of the volume wait for its lock. */
 const INSPECT_MS = 5000;

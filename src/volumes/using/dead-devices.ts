@@ -103,8 +103,8 @@ export class DeadDevices {
   }
 
   /**
-   * Names the dead device in the error of a failed mount. xfs, and btrfs before Linux 6.7, cannot be mounted while an older
-   * mount of the same file system exists, and mount(8) does not report that cause.
+   * Names the dead device in the error of a failed mount. An older mount of the same file system may be
+   * the cause, and mount(8) does not report that.
    */
   async explain(volume: VolumeRecord, reason: unknown): Promise<never> {
     const problem = await this.problemOf(volume);

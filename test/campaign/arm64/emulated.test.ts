@@ -13,7 +13,6 @@ const volumes = [
   { name: 'direct', options: '-o size=128M', access: 'direct' },
   { name: 'iscsi', options: '-o size=128M -o access=iscsi', access: 'iscsi' },
   { name: 'xfs', options: '-o size=512M -o fs=xfs', access: 'direct' },
-  { name: 'btrfs', options: '-o size=128M -o fs=btrfs', access: 'direct' },
 ];
 
 /** Not a multiple of a page. */

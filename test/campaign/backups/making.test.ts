@@ -27,7 +27,7 @@ import {
 } from '../../support/product.js';
 import { makeSharingPool, POOLS } from '../../support/snapshots.js';
 
-const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'];
+const FILE_SYSTEMS = ['ext4', 'xfs'];
 const OFFEN = 'docker-volume-backup';
 let host: LabHost;
 let repository: LocalRepository;
@@ -85,12 +85,15 @@ test.skipIf(whyNoConda !== null)(
     await server.stop();
     await server.start('--append-only');
     await addRepository(host, 'vault', server);
-    await createVolume(host, 'rotten', { fs: 'btrfs', size: '300M' });
-    await runOn(host, 'rotten', '{ echo rotting-bytes; head -c 100000 /dev/urandom; } > /data/file');
+    await createVolume(host, 'rotten', { fs: 'ext4', size: '300M' });
+    // A file with more than four extents lists them in a block of its own. Without that block, each read fails.
+    const scatter =
+      'for at in 0 2 4 6 8 10; do dd if=/dev/urandom of=/data/file bs=4k count=1 seek=$at; done';
+    await runOn(host, 'rotten', scatter);
     const file = await backingFileOf('rotten');
     await host.shellOk(`flock ${file} true
-      at=$(grep -abo rotting-bytes ${file} | head -1 | cut -d: -f1)
-      printf X | dd of=${file} bs=1 seek=$at conv=notrunc,fsync`);
+      at=$(debugfs -R 'stat /data/file' ${file} | sed -n 's/.*(ETB0):\\([0-9]*\\).*/\\1/p')
+      dd if=/dev/zero of=${file} bs=4k count=1 seek=$at conv=notrunc,fsync`);
     await killAt(host, 'after incomplete backup', () =>
       openebs(host, 'backup create rotten --repo vault --yes'),
     );
@@ -163,7 +166,7 @@ test.each<FailPoint>(['after snapshot freeze', 'after private snapshot'])(
 );
 
 test('a kill of the job and of the plugin during the upload leaves no device', async () => {
-  await createVolume(host, 'slow', { fs: 'btrfs', size: '300M' });
+  await createVolume(host, 'slow', { fs: 'xfs', size: '300M' });
   await runOn(host, 'slow', 'head -c 20000000 /dev/urandom > /data/big');
   await openebsOk(host, 'backup repo update main --limit-upload 10K');
   const killWhileReading = async (kill: () => Promise<unknown>) => {

@@ -53,7 +53,6 @@ const checksumOf = async (image: string) =>
 it.each([
   ['ext4', 'ext4', EXT4, '64M'],
   ['ext3', 'ext4', 'mkfs.ext3 -q -b 1024 -d files image', '64M'],
-  ['btrfs', 'btrfs', 'mkfs.btrfs -q --rootdir files image', '256M'],
 ])('keeps the files of an image with %s', async (name, fs, script, size) => {
   await makeImage(name, script, size);
   await imported(name);
@@ -90,6 +89,7 @@ it('refuses what it cannot mount, and leaves name and bytes of the image', async
   await makeImage('blank', 'true');
   await makeImage('noise', 'dd if=/dev/urandom of=image bs=1M count=1 conv=notrunc status=none');
   await makeImage('disk', 'mkfs.ext4 -q -E offset=1048576 -d files image 32M');
+  await makeImage('btrfs', 'mkfs.btrfs -q --rootdir files image', '256M');
   await makeImage('tiny', 'true', '4K');
   await makeImage('odd', EXT4, String(2 ** 26 + 512));
   await makeImage('good', EXT4);
@@ -97,12 +97,15 @@ it('refuses what it cannot mount, and leaves name and bytes of the image', async
   await ceph.rbd('snap', 'create', 'template@base');
   await ceph.rbd('snap', 'protect', 'template@base');
   await createVolume(host, 'taken', { pool: 'ceph' });
-  const images = ['blank', 'noise', 'disk', 'odd', 'good'];
+  const images = ['blank', 'noise', 'disk', 'btrfs', 'odd', 'good'];
   const look = () =>
     Promise.all([ceph.rbd('ls'), host.ok('volume', 'ls', '-q'), ...images.map((name) => checksumOf(name))]);
   const before = await look();
   const refusals = [
-    ...['blank', 'noise', 'disk', 'tiny'].map((name) => [`new --rbd-image ${name}`, 'never formats']),
+    ...['blank', 'noise', 'disk', 'btrfs', 'tiny'].map((name) => [
+      `new --rbd-image ${name}`,
+      'never formats',
+    ]),
     ['new --rbd-image odd', 'rbd resize'],
     ['new --rbd-image template', 'protected snapshot'],
     ['new --rbd-image absent', 'does not exist'],

@@ -6,7 +6,7 @@ import type { LabHost } from '../../support/lab.js';
 import { createVolume, disablePlugin, inside, runOn, startIdle, statusOf } from '../../support/product.js';
 
 const pool = '/var/lib/openebs/pools/small';
-const kinds = ['ext4', 'xfs', 'btrfs'] as const;
+const kinds = ['ext4', 'xfs'] as const;
 let cluster: Cluster;
 let storing: LabHost;
 let using: LabHost;

@@ -158,7 +158,7 @@ test('a thick volume frees the space that it has taken for a size that the pool 
 });
 
 test('of resizes from two hosts at once, the largest one that succeeds counts', async () => {
-  await createVolume(storing, 'twice', { fs: 'btrfs', size: '320M' });
+  await createVolume(storing, 'twice', { fs: 'xfs', size: '320M' });
   const writer = await startWriter(other, 'writer', 'twice');
   for (const sizes of [
     [600, 500],
@@ -171,7 +171,9 @@ test('of resizes from two hosts at once, the largest one that succeeds counts', 
     for (const { stderr } of results.filter(({ code }) => code !== 0))
       expect(stderr).toMatch(/is busy with a resize|cannot shrink/);
     const largest = Math.max(...sizes.filter((_mib, index) => results[index]?.code === 0));
-    expect([(await fileMib('twice'))[0], await mibIn(other, 'writer')]).toEqual([largest, largest]);
+    expect((await fileMib('twice'))[0]).toBe(largest);
+    // The log takes 64 MiB.
+    expect(await mibIn(other, 'writer')).toBeGreaterThan(largest - 100);
   }
   await writer.finish();
   await verifyWritten(other, 'twice');

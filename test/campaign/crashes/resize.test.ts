@@ -74,10 +74,10 @@ test('an ext4 grows while nobody uses it', { timeout: 600_000 }, async () => {
   expect(await checkedMib(host, 'idle')).toBeGreaterThan(mib - STEP_MIB);
 });
 
-test('a btrfs grows whichever step of the operation is killed', { timeout: 600_000 }, async () => {
-  await createVolume(host, 'steps', { fs: 'btrfs', size: '128M' });
+test('an xfs grows whichever step of the operation is killed', { timeout: 600_000 }, async () => {
+  await createVolume(host, 'steps', { fs: 'xfs', size: '320M' });
   await seed(host, 'steps');
   const mib = await killAtEachPoint('steps', /resize:|operation end|backing file growth|mountFileSystem/);
-  expect(await checkedMib(host, 'steps')).toBe(mib);
+  expect(await checkedMib(host, 'steps')).toBeGreaterThan(mib - STEP_MIB);
   await host.ok('volume', 'rm', 'steps');
 });

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { LONG_WAIT_MS, execOk, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
@@ -210,16 +209,6 @@ const failures = {
 const checks = {
   ext4: ['e2fsck', '-fn'],
   xfs: ['xfs_repair', '-n', '-f'],
-  btrfs: ['btrfs', 'check', '--readonly'],
-} as const;
-
-/**
- * True if the kernel can mount the file system again while it is still mounted from its dead device. btrfs can since Linux 6.7.
- */
-const canMountTwice = {
-  ext4: true,
-  xfs: true,
-  btrfs: existsSync('/sys/fs/btrfs/features/temp_fsid'),
 } as const;
 
 /** Tries to start another container. The target admits the new initiator only after it has found out that the old one is gone. */
@@ -234,8 +223,6 @@ test.each([
   ['ext4', 'daemon is killed'],
   ['xfs', 'initiator is killed'],
   ['xfs', 'daemon is killed'],
-  ['btrfs', 'initiator is killed'],
-  ['btrfs', 'daemon is killed'],
 ] as const)(
   'a container gets errors from its %s volume if the %s under load, and the volume works again when its containers are removed',
   async (fs, failure) => {
@@ -256,8 +243,7 @@ test.each([
       reason.test((await statusOf(host, 'cut')).error),
     );
     const beside = await tryBeside('sha256sum -c /data/sums; echo beside > /data/beside');
-    if (canMountTwice[fs]) expect(beside).toMatchObject({ code: 0, stdout: '/data/kept: OK\n' });
-    else expect(beside.stderr).toMatch(reason);
+    expect(beside).toMatchObject({ code: 0, stdout: '/data/kept: OK\n' });
     await host.ok('rm', '-f', 'user');
     await waitFor(
       'the volume works again',
@@ -270,7 +256,7 @@ test.each([
       { ignoreErrors: true },
     );
     // The file is on the volume, and not only in the cache of the dead device.
-    if (canMountTwice[fs]) expect(await runOn(host, 'cut', 'cat /data/beside')).toBe('beside');
+    expect(await runOn(host, 'cut', 'cat /data/beside')).toBe('beside');
     await waitFor('the status reports no error', async () => (await statusOf(host, 'cut')).error === '');
     await waitFor('the volume is detached', async () => (await statusOf(host, 'cut')).attachedTo === '');
     const [program, ...args] = checks[fs];
@@ -278,34 +264,30 @@ test.each([
   },
 );
 
-test.each(['ext4', 'btrfs'] as const)(
-  'other containers can mount a %s volume whose old mount became read-only because of its dead device',
-  async (fs) => {
-    await createVolume(host, 'cut', { fs, size: '400M' });
-    const { id } = await statusOf(host, 'cut');
-    await startIdle(host, 'user', 'cut');
-    await inside(host, 'user', 'echo kept > /data/kept; sync /data/kept');
-    // The plugin would replace the mount before the kernel makes it read-only.
-    const plugin = String(await host.pluginPid());
-    await host.shellOk(`kill -STOP ${plugin}`);
-    try {
-      await failures['initiator is killed'](id);
-      await waitFor('the mount is read-only', async () => {
-        const write = 'echo lost > /data/lost; sync /data/lost; grep " /data " /proc/mounts';
-        const { stdout } = await host.docker('exec', 'user', 'sh', '-c', write);
-        return /[ ,](ro|emergency_ro)[ ,]/.test(stdout);
-      });
-    } finally {
-      await host.shellOk(`kill -CONT ${plugin}`);
-    }
-    const beside = await tryBeside('cat /data/kept; echo beside > /data/beside');
-    if (canMountTwice[fs]) expect(beside).toMatchObject({ code: 0, stdout: 'kept\n' });
-    else expect(beside.stderr).toMatch(/the device of volume cut .*stop all containers/s);
-    await host.ok('rm', '-f', 'user');
-    expect(await runOn(host, 'cut', 'cat /data/kept')).toBe('kept');
-    if (canMountTwice[fs]) expect(await runOn(host, 'cut', 'cat /data/beside')).toBe('beside');
-  },
-);
+test('other containers can mount an ext4 volume whose old mount became read-only because of its dead device', async () => {
+  await createVolume(host, 'cut', { fs: 'ext4', size: '400M' });
+  const { id } = await statusOf(host, 'cut');
+  await startIdle(host, 'user', 'cut');
+  await inside(host, 'user', 'echo kept > /data/kept; sync /data/kept');
+  // The plugin would replace the mount before the kernel makes it read-only.
+  const plugin = String(await host.pluginPid());
+  await host.shellOk(`kill -STOP ${plugin}`);
+  try {
+    await failures['initiator is killed'](id);
+    await waitFor('the mount is read-only', async () => {
+      const write = 'echo lost > /data/lost; sync /data/lost; grep " /data " /proc/mounts';
+      const { stdout } = await host.docker('exec', 'user', 'sh', '-c', write);
+      return /[ ,](ro|emergency_ro)[ ,]/.test(stdout);
+    });
+  } finally {
+    await host.shellOk(`kill -CONT ${plugin}`);
+  }
+  const beside = await tryBeside('cat /data/kept; echo beside > /data/beside');
+  expect(beside).toMatchObject({ code: 0, stdout: 'kept\n' });
+  await host.ok('rm', '-f', 'user');
+  expect(await runOn(host, 'cut', 'cat /data/kept')).toBe('kept');
+  expect(await runOn(host, 'cut', 'cat /data/beside')).toBe('beside');
+});
 
 test('an xfs volume whose file system shuts down on a working device reports an error, and works again when its containers are removed', async () => {
   await createVolume(host, 'shut', { fs: 'xfs', size: '400M' });

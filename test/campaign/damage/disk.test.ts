@@ -83,11 +83,9 @@ describe('full and read-only pools', () => {
 
   const rewrite = 'dd if=/dev/urandom of=/data/again bs=1M count=1 iflag=fullblock conv=notrunc,fsync';
 
-  test.each(['ext4', 'xfs', 'btrfs'])(
+  test.each(['ext4', 'xfs'])(
     'writes to a volume with %s fail with "no space" when its pool is full, and succeed when there is space again',
     async (fs) => {
-      // btrfs needs more space for its own data.
-      if (fs === 'btrfs') await resizePool(800);
       await createVolume(host, 'thin', { fs, size: '2G' });
       await startIdle(host, 'writer', 'thin');
       await inside(
@@ -100,7 +98,7 @@ describe('full and read-only pools', () => {
       expect(filled.stderr).toMatch(/No space left on device/);
       // The volume is not read-only: an empty file can be created, because it needs no new blocks.
       await inside(host, 'writer', ': > /data/small; sync /data/small');
-      // btrfs frees the blocks of a failed write. Fill the pool again, so that it stays nearly full.
+      // The volume may have freed the blocks of the failed write. Fill the pool again, so that it stays nearly full.
       await host.shellOk(
         `cd ${hostPool}; free=$(df -k --output=avail . | tail -1); [ $free -lt 32768 ] || fallocate -l $((free - 32768))K filler`,
       );
@@ -140,7 +138,6 @@ describe('full and read-only pools', () => {
       const checks: Record<string, string[]> = {
         ext4: ['e2fsck', '-fn', file],
         xfs: ['xfs_repair', '-n', '-f', file],
-        btrfs: ['btrfs', 'check', '--readonly', file],
       };
       const [program = '', ...args] = checks[fs] ?? [];
       await host.shellOk([program, ...args].join(' '));
@@ -214,7 +211,7 @@ describe('full and read-only pools', () => {
     await runOn(host, 'late', 'echo ok > /data/ok');
   });
 
-  test.each(['ext4', 'xfs', 'btrfs'])(
+  test.each(['ext4', 'xfs'])(
     'the first mount of a volume with %s in a full pool succeeds or fails with the reason, and succeeds when there is space',
     async (fs) => {
       for (const leftMiB of [0, 1, 8, 40]) {

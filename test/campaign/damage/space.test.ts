@@ -17,7 +17,7 @@ import {
   cleanUp,
 } from '../../support/product.js';
 
-const kinds = ['ext4', 'xfs', 'btrfs'] as const;
+const kinds = ['ext4', 'xfs'] as const;
 const POOL_MIB = 6000;
 const pool = '/var/lib/openebs/pools/default';
 let host: LabHost;
@@ -69,7 +69,7 @@ async function expectWritable(): Promise<void> {
 
 const fillAll = () => Promise.all(kinds.map((fs) => host.docker('exec', `on-${fs}`, 'sh', '-c', fill)));
 
-test('df shows the real free space, and three parallel writers get "no space" when the disk is full', async () => {
+test('df shows the real free space, and parallel writers get "no space" when the disk is full', async () => {
   await startAll();
   const promised = (await Promise.all(kinds.map(freeMib))).reduce((sum, free) => sum + free, 0);
   expect(promised).toBeLessThan(POOL_MIB);
@@ -109,7 +109,6 @@ async function unwrittenLimits(): Promise<number[]> {
   const limits = await host.shellOk(`
     for device in $(findmnt -rno SOURCE,TARGET | grep /propagated-mount/ | grep -o '^/dev/loop[0-9]*' | sort -u); do
       settings=/sys/block/\${device#/dev/}/bdi
-      for btrfs in /sys/fs/btrfs/*/devices/\${device#/dev/}; do [ ! -e $btrfs ] || settings=\${btrfs%/devices/*}/bdi; done
       [ $(cat $settings/strict_limit) = 0 ] || cat $settings/max_bytes
     done`);
   return limits.split('\n').filter(Boolean).map(Number);
@@ -154,26 +153,6 @@ test('other volumes automatically get the space of deleted files', async () => {
   );
   await expectWritable();
 });
-
-test.each(['auto', 'iscsi'])(
-  'a small btrfs that was filled to its last block gets its space back when the pool has it, with access=%s',
-  async (access) => {
-    await createVolume(host, 'small', { fs: 'btrfs', size: '400M', access });
-    await startIdle(host, 'on-small', 'small');
-    await inside(host, 'on-small', 'echo kept > /data/note; sync /data/note');
-    await host.shellOk(`cd ${pool}; fallocate -l $(($(df -m --output=avail . | tail -1) - 100))M filler`);
-    await waitFor('the volume has no space', async () => (await freeMib('small')) < 5);
-    // Small writes also use up the space that btrfs needs to shorten a file.
-    const fillUp = 'dd if=/dev/zero of=/data/rest bs=4k; sync -f /data';
-    const { stderr } = await host.docker('exec', 'on-small', 'sh', '-c', fillUp);
-    expect(stderr).toMatch(/No space left on device/);
-
-    await host.shellOk(`rm ${pool}/filler`);
-    await waitFor('the volume has its space again', async () => (await freeMib('small')) > 350);
-    await inside(host, 'on-small', 'dd if=/dev/zero of=/data/big bs=1M count=300 conv=fsync');
-    expect(await inside(host, 'on-small', 'cat /data/note')).toBe('kept');
-  },
-);
 
 test('volumes without free inodes or with reserved blocks report "no space" when they are full, and accept writes after a file is emptied', async () => {
   await createVolume(host, 'inodes', { size: '10G', mkfs: '-N 64' });

@@ -23,7 +23,7 @@ afterEach(async () => {
 /** Disables all storage tools of a host. The plugin must bring its own. */
 const noStorageTools = `
   for tool in iscsiadm iscsid iscsi-ls tgtd tgtadm etcd qemu-storage-daemon qemu-img losetup fusermount fusermount3 \\
-      blkid mkfs.ext4 mke2fs e2fsck fsck mkfs.xfs mkfs.btrfs xfs_repair multipath perl; do
+      blkid mkfs.ext4 mke2fs e2fsck fsck mkfs.xfs xfs_repair multipath perl; do
     for folder in /usr/local/sbin /usr/local/bin /usr/sbin /usr/bin; do
       [ ! -e $folder/$tool ] || mount --bind /dev/null $folder/$tool
     done
@@ -33,7 +33,7 @@ test("volumes work, also after a reboot, on a host without storage tools and wit
   host = await startProductHost({ name: 'bare', dataRoot: 'disk', bootScript: noStorageTools });
   expect((await host.shell('losetup --version')).code).not.toBe(0);
   expect(await host.ok('info', '--format', '{{.DockerRootDir}}')).toBe(host.dataRoot);
-  for (const fs of ['ext4', 'xfs', 'btrfs']) {
+  for (const fs of ['ext4', 'xfs']) {
     await createVolume(host, fs, { fs });
     await runOn(host, fs, `echo ${fs} > /data/note`);
   }
@@ -44,9 +44,9 @@ test("volumes work, also after a reboot, on a host without storage tools and wit
     async () => (await inside(host, 'user', 'cat /data/note')) === 'ext4',
     { ignoreErrors: true },
   );
-  for (const fs of ['xfs', 'btrfs']) expect(await runOn(host, fs, 'cat /data/note')).toBe(fs);
+  expect(await runOn(host, 'xfs', 'cat /data/note')).toBe('xfs');
   await host.ok('rm', '-f', 'user');
-  await host.ok('volume', 'rm', 'ext4', 'xfs', 'btrfs');
+  await host.ok('volume', 'rm', 'ext4', 'xfs');
 });
 
 test("the data plane does not depend on the engine's defaults for containers", async () => {

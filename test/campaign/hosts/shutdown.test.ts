@@ -20,7 +20,7 @@ import {
 let host: LabHost;
 let before: Traces;
 
-const types = ['ext4', 'xfs', 'btrfs'] as const;
+const types = ['ext4', 'xfs'] as const;
 
 beforeAll(async () => {
   host = await startProductHost({ name: 'shutdown' }, NO_TRASH);
@@ -58,13 +58,9 @@ async function expectClean(type: (typeof types)[number], disk: string): Promise<
   if (type === 'ext4') {
     expect(await run('dumpe2fs', '-h')).not.toContain('needs_recovery');
     await run('e2fsck', '-fn');
-  } else if (type === 'xfs') {
+  } else {
     // xfs_repair prints ALERT if it ignores a log that is not empty.
     expect(await run('xfs_repair', '-n', '-f')).not.toContain('ALERT');
-  } else {
-    // The log tree exists only while it contains writes to replay.
-    expect(await run('btrfs', 'inspect-internal', 'dump-super')).toMatch(/^log_root\s+0$/m);
-    await run('btrfs', 'check', '--readonly');
   }
 }
 

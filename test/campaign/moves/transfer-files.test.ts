@@ -154,7 +154,7 @@ it('leaves the private copy of a backup alone when the volume moves away and bac
   const move = await prepare('xfs');
   const { source, moved } = move;
   await pools.of(source.pool).snapshots.capture(ctx, source, 'backup', ignore);
-  await using copy = await pools.of(source.pool).snapshots.keepPrivate(ctx, source, 'backup', undefined);
+  await using copy = await pools.of(source.pool).snapshots.keepPrivate(ctx, source, 'backup');
   for (const way of [move, { source: moved, moved: { ...source, generation: 3 } }]) {
     await pull(way, true);
     await pools.of(way.source.pool).moveMarks.mark(way.source, { ...way.moved, node: 'two' });

@@ -18,27 +18,24 @@ useTwoHosts('clones', (hosts) => ({ storing, other } = hosts));
 const clone = (host: LabHost, name: string, ...options: string[]) =>
   host.ok('volume', 'create', '-d', 'openebs', ...options.flatMap((option) => ['-o', option]), name);
 
-test.each(['ext4', 'xfs', 'btrfs'])(
-  'a clone of a mounted %s works beside it, and outlives it',
-  async (fs) => {
-    await createVolume(storing, fs, { size: '300M', fs });
-    await startIdle(storing, 'app', fs);
-    await inside(storing, 'app', 'echo one > /data/v');
-    await clone(other, 'copy', `from=${fs}`);
-    await inside(storing, 'app', 'echo two > /data/v');
-    expect(await runOn(storing, 'copy', 'cat /data/v; echo three > /data/v')).toBe('one');
-    expect([await inside(storing, 'app', 'cat /data/v'), await snapshotsOf(other, fs)]).toEqual(['two', []]);
-    await storing.ok('rm', '-f', 'app');
-    await openebsOk(other, `volume rm --now ${fs}`);
-    expect(await runOn(other, 'copy', 'cat /data/v')).toBe('three');
-    expect(await statusOf(other, 'copy')).toMatchObject({
-      state: 'ready',
-      fs,
-      from: fs,
-      host: 'clones-storing',
-    });
-  },
-);
+test.each(['ext4', 'xfs'])('a clone of a mounted %s works beside it, and outlives it', async (fs) => {
+  await createVolume(storing, fs, { size: '300M', fs });
+  await startIdle(storing, 'app', fs);
+  await inside(storing, 'app', 'echo one > /data/v');
+  await clone(other, 'copy', `from=${fs}`);
+  await inside(storing, 'app', 'echo two > /data/v');
+  expect(await runOn(storing, 'copy', 'cat /data/v; echo three > /data/v')).toBe('one');
+  expect([await inside(storing, 'app', 'cat /data/v'), await snapshotsOf(other, fs)]).toEqual(['two', []]);
+  await storing.ok('rm', '-f', 'app');
+  await openebsOk(other, `volume rm --now ${fs}`);
+  expect(await runOn(other, 'copy', 'cat /data/v')).toBe('three');
+  expect(await statusOf(other, 'copy')).toMatchObject({
+    state: 'ready',
+    fs,
+    from: fs,
+    host: 'clones-storing',
+  });
+});
 
 test('a clone of a snapshot can be larger, and gives one file back', async () => {
   await createVolume(storing, 'files', { size: '100M' });
@@ -118,7 +115,7 @@ test('Compose keeps a clone after its origin is gone and its schedule has change
 });
 
 test('after a power failure, a clone has what only the journal of its origin has', async () => {
-  const fileSystems = ['ext4', 'xfs', 'btrfs'];
+  const fileSystems = ['ext4', 'xfs'];
   for (const fs of fileSystems) {
     await createVolume(storing, `crashed-${fs}`, { fs, size: '300M' });
     await startIdle(storing, fs, `crashed-${fs}`);

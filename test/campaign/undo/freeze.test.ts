@@ -95,7 +95,7 @@ test('a freeze thaws at its deadline while the plugin hangs', async () => {
   await waitFor('the snapshot exists', async () => (await snapshotsOf(host, 'db')).length === 1);
 });
 
-test.each(['ext4', 'xfs', 'btrfs'])('the next plugin thaws %s if the process was killed too', async (fs) => {
+test.each(['ext4', 'xfs'])('the next plugin thaws %s if the process was killed too', async (fs) => {
   await startApp({ fs });
   await stopInFreeze(host, 'wait', 'db first');
   const [holder] = await freezeProcesses(host);

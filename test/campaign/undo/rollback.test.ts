@@ -116,7 +116,7 @@ test('a volume without its backing file is refused with a way to the data of its
   expect(await runOn(storing, 'found', 'cat /data/v')).toBe('old');
 });
 
-test.each(['ext4', 'xfs', 'btrfs'])('an %s keeps its size in a rollback across a resize', async (fs) => {
+test.each(['ext4', 'xfs'])('an %s keeps its size in a rollback across a resize', async (fs) => {
   await createVolume(storing, fs, { size: '300M', fs });
   await seed(storing, fs);
   await openebsOk(other, `snapshot create ${fs} small`);

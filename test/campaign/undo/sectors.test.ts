@@ -38,18 +38,15 @@ async function deviceOf(container: string): Promise<string[]> {
   return facts.trim().split('\n');
 }
 
-test.each(['ext4', 'xfs', 'btrfs'])(
-  '%s keeps direct I/O after its file has shared its blocks',
-  async (fs) => {
-    await createVolume(host, 'db', { fs });
-    await runOn(host, 'db', 'echo kept > /data/note');
-    const { id } = await statusOf(host, 'db');
-    await host.shellOk(`cp --reflink=always ${POOL}/${id}/disk.img ${POOL}/copy`);
-    await startIdle(host, 'app', 'db');
-    expect(await deviceOf('app')).toEqual(['4096', '1']);
-    expect(await inside(host, 'app', 'cat /data/note')).toBe('kept');
-  },
-);
+test.each(['ext4', 'xfs'])('%s keeps direct I/O after its file has shared its blocks', async (fs) => {
+  await createVolume(host, 'db', { fs });
+  await runOn(host, 'db', 'echo kept > /data/note');
+  const { id } = await statusOf(host, 'db');
+  await host.shellOk(`cp --reflink=always ${POOL}/${id}/disk.img ${POOL}/copy`);
+  await startIdle(host, 'app', 'db');
+  expect(await deviceOf('app')).toEqual(['4096', '1']);
+  expect(await inside(host, 'app', 'cat /data/note')).toBe('kept');
+});
 
 test.each([
   [{ fs: 'xfs', access: 'iscsi' }, '4096'],

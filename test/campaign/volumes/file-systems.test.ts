@@ -42,7 +42,7 @@ afterAll(async () => {
   await host.close();
 });
 
-test.each(['ext4', 'xfs', 'btrfs'])(
+test.each(['ext4', 'xfs'])(
   'a new volume with %s is empty, and keeps the data that containers write to it',
   async (fs) => {
     await createVolume(host, `on-${fs}`, { fs });
@@ -59,7 +59,7 @@ test.each(['ext4', 'xfs', 'btrfs'])(
 );
 
 test('volumes with each file system can be created and used while others are mounted', async () => {
-  const systems = ['ext4', 'xfs', 'btrfs', 'btrfs', 'xfs', 'ext4'];
+  const systems = ['ext4', 'xfs', 'xfs', 'ext4'];
   for (const [index, fs] of systems.entries()) {
     await createVolume(host, `beside-${String(index)}`, { fs });
     await startIdle(host, `user-${String(index)}`, `beside-${String(index)}`);

@@ -152,7 +152,7 @@ test('a copy over the pool ends the writes on both hosts, and the containers com
 
 test('an empty disk over all pools, mounted while the plugin is stopped, ends the writes at its start', async () => {
   const writers = await startWriters();
-  await createVolume(stores, 'stubborn', { size: '200M', fs: 'btrfs' });
+  await createVolume(stores, 'stubborn', { size: '300M', fs: 'xfs' });
   await startIdle(stores, 'stubborn', 'stubborn');
   await inside(stores, 'stubborn', 'echo kept >/data/file; sync /data/file /data');
   await prepareDisk();

@@ -46,7 +46,7 @@ async function expectNoGrower(host: LabHost): Promise<void> {
   expect(await host.ok('ps', '-a', '--format', '{{.Names}}')).not.toContain('grower');
 }
 
-describe.each(['ext4', 'xfs', 'btrfs'])('%s', (fs) => {
+describe.each(['ext4', 'xfs'])('%s', (fs) => {
   describe.each(['here', 'remote'])('%s', (where) => {
     const name = `${fs}-${where}`;
     const hosts = (): [using: LabHost, asking: LabHost] =>
@@ -85,11 +85,11 @@ describe.each(['ext4', 'xfs', 'btrfs'])('%s', (fs) => {
 
 test.each([
   ['xfs', 'remote'],
-  ['btrfs', 'here'],
+  ['xfs', 'here'],
   ['ext4', 'remote'],
 ])('autogrow extends a nearly full %s up to its limit (%s)', async (fs, where) => {
   const using = where === 'here' ? storing : other;
-  const name = `auto-${fs}`;
+  const name = `auto-${fs}-${where}`;
   await createVolume(storing, name, { fs, size: '320M', autogrow: '440M' });
   const writer = await startWriter(using, 'writer', name);
   await writer.waitForPasses(1);
@@ -146,7 +146,7 @@ test.each([
   expect(await checkedMib(other, name)).toBeGreaterThan(900 * parseInt(limit));
 });
 
-test.each(['ext4', 'xfs', 'btrfs'])('%s accepts the smallest step, and the size that it has', async (fs) => {
+test.each(['ext4', 'xfs'])('%s accepts the smallest step, and the size that it has', async (fs) => {
   const name = `step-${fs}`;
   await createVolume(storing, name, { fs, size: '384M' });
   await seed(storing, name);

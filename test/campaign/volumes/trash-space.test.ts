@@ -59,7 +59,7 @@ test('a removed volume stays beside idle volumes, and while their writes fit', a
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
 
-test.each(['ext4', 'xfs', 'btrfs'])(
+test.each(['ext4', 'xfs'])(
   'an idle volume with %s on a disk without space for it purges nothing, and its first write does',
   async (fs) => {
     const pool = await newPool('xfs', '2G');

@@ -72,7 +72,7 @@ async function expectGrown(gib: number): Promise<void> {
 afterEach(() => host.close());
 
 describe.each(['auto', 'iscsi'] as const)('access: %s', (access) => {
-  it.each(['ext4', 'xfs', 'btrfs'])('a mounted %s grows on its device', async (fs) => {
+  it.each(['ext4', 'xfs'])('a mounted %s grows on its device', async (fs) => {
     await start(access, { fs });
     host.plane.world.hasSysResource = true;
     await want(2);

@@ -197,7 +197,7 @@ const neverFlags = [
   '-o',
   '-D',
 ];
-const allowedTwice: Readonly<Record<string, readonly string[]>> = { xfs: ['-n'], btrfs: ['-n', '-d'] };
+const allowedTwice: Readonly<Record<string, readonly string[]>> = { xfs: ['-n'] };
 
 function expectSafe(spec: VolumeSpec): void {
   expect(spec.pool).toMatch(/^[a-z0-9][a-z0-9_.-]*$/);
@@ -206,7 +206,7 @@ function expectSafe(spec: VolumeSpec): void {
     if (!argument.startsWith('-')) continue;
     const own = allowedTwice[spec.fs] ?? [];
     expect(neverFlags.filter((flag) => !own.includes(flag))).not.toContain(argument);
-    expect(argument).toMatch(/^(-[A-Za-z]|--[a-z]+)$/);
+    expect(argument).toMatch(/^-[A-Za-z]$/);
   }
   // No value begins with a dash, so no tool can read a value as the next flag.
   spec.mkfsOptions.forEach((argument, index) => {

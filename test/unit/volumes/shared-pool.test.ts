@@ -18,7 +18,7 @@ const fullVolume: Use = {
   free: 0,
   balloon: 0,
   used: GIB,
-  files: null,
+  files: { used: 1, free: 1000 },
   stalledMs: 0,
   isPoolFull: false,
   isStoredHere: false,

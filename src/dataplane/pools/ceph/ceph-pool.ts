@@ -5,7 +5,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import type { Jobs } from '../../jobs/jobs.js';
 import type { Claims } from '../claims.js';
 import type { MoveMarks } from '../move-marks.js';
-import type { Pool, Replica, ReplicaKey, StoredReplica } from '../pool.js';
+import { HEAD_BYTES, type Pool, type Replica, type ReplicaKey, type StoredReplica } from '../pool.js';
 import type { PoolKind } from '../pools.js';
 import { ImageExports } from './exports.js';
 import { createMoveMarks, listMoved } from './move-marks.js';
@@ -23,8 +23,6 @@ export interface CephPoolOptions extends RbdDeps {
   /** ID of this host. */
   readonly node: string;
 }
-
-const HEAD_BYTES = 4096;
 
 /** Other hosts and other users of Ceph take the same space, so no host can promise any. */
 const NO_CLAIMS: Claims = {

@@ -1,19 +1,13 @@
 /** Makes images from snapshots. A clone shares its blocks with its origin, and Ceph keeps these for as long as the clone exists. */
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { type CloneSource, missingSnapshot } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../pool.js';
+import { HEAD_BYTES, type Replica, type ReplicaKey } from '../pool.js';
 import { imageOf, type RbdSnapshot } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import { type RbdPools, rejectThick } from './rbd-pools.js';
 import { deletedAmong } from './trash.js';
-
-/** Covers the superblocks of ext4, xfs and btrfs. */
-const HEAD_BYTES = 68 * 1024;
 
 /** The snapshots of a replica, and the image that has them. */
 export interface FoundSnapshots {
@@ -45,7 +39,7 @@ export async function clone(
   pools: RbdPools,
   pool: RbdPool,
   replica: Replica,
-  { name, origin, prepare, progress }: CloneSource,
+  { check, name, origin, progress }: CloneSource,
 ): Promise<void> {
   const [image, draft] = [imageOf(replica.volumeId), imageOf(replica.volumeId, 'draft')];
   const present = (await pool.images(replica.volumeId)).map((one) => one.name);
@@ -66,7 +60,7 @@ export async function clone(
   try {
     await pool.clone(parent.image, rbdName, draft);
     if (snapshot.sizeBytes < replica.sizeBytes) await pool.resize(draft, replica.sizeBytes);
-    await prepareImage(pool, draft, prepare);
+    await check?.(await pool.readHead(draft, HEAD_BYTES));
     await failPoint('before clone rename');
     await pool.rename(draft, image);
   } catch (reason) {
@@ -79,24 +73,4 @@ export async function clone(
   }
   await failPoint('after clone rename');
   progress(snapshot.allocatedBytes, snapshot.allocatedBytes);
-}
-
-/** Lets `prepare` change the superblocks of an image. It gets a copy of them, so that no thread of the plugin ever waits for Ceph. */
-export async function prepareImage(
-  pool: RbdPool,
-  image: string,
-  prepare: CloneSource['prepare'],
-): Promise<void> {
-  if (prepare === undefined) return;
-  const head = await pool.readHead(image, HEAD_BYTES);
-  const directory = await mkdtemp(path.join(tmpdir(), 'head-'));
-  try {
-    const file = path.join(directory, 'head.img');
-    await writeFile(file, head);
-    await prepare(file);
-    const changed = await readFile(file);
-    if (!changed.equals(head)) await pool.writeHead(image, changed);
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
 }

@@ -65,8 +65,8 @@ export class ForeignImage {
     if (found) return { ...found, sizeBytes: info.size, generation };
     throw new AppError(
       'invalid_argument',
-      `${what} does not begin with an ext4, xfs or btrfs, and the plugin never formats an imported image. If it has partitions or ` +
-        'is encrypted, mount it yourself, and use "volume import --from DIRECTORY"',
+      `${what} does not begin with an ext4 or xfs, and the plugin never formats an imported image. If it has another file system ` +
+        'or partitions, or is encrypted, mount it yourself, and use "volume import --from DIRECTORY"',
     );
   }
 

@@ -308,14 +308,6 @@ export class RbdPool {
     throw new AppError('unavailable', `cannot read the image ${this.spec(image)}: ${result.stderr.trim()}`);
   }
 
-  /** Replaces the first bytes of an image, in the format of `rbd export-diff`. */
-  async writeHead(image: string, head: Buffer): Promise<void> {
-    const range = Buffer.alloc(16);
-    range.writeBigUInt64LE(BigInt(head.length), 8);
-    const input = Buffer.concat([Buffer.from('rbd diff v1\nw'), range, head, Buffer.from('e')]);
-    await this.#write(['import-diff', '--no-progress', '-', this.spec(image)], { input });
-  }
-
   #metadataOf(image: string): Promise<Record<string, string>> {
     return this.#read(z.record(z.string(), z.string()), ['image-meta', 'list', this.spec(image)]);
   }

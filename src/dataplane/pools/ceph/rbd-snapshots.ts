@@ -16,7 +16,7 @@ import {
   type Snapshots,
 } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
-import { clone, findSnapshots, prepareImage, requireSnapshot } from './clone.js';
+import { clone, findSnapshots, requireSnapshot } from './clone.js';
 import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';
 import { unlessAbsent } from './rbd-pool.js';
@@ -99,12 +99,7 @@ export class RbdSnapshots implements Snapshots {
   }
 
   /** The copy is a clone, because the mount of a backup replays the journal. */
-  async keepPrivate(
-    ctx: Ctx,
-    replica: Replica,
-    name: string,
-    prepare: CloneSource['prepare'],
-  ): Promise<PrivateCopy> {
+  async keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy> {
     const { exports, pools, temporaries } = this.#parts;
     const pool = pools.open(replica.pool, ctx);
     const capture = CAPTURE_PREFIX + this.#tagOf(replica, name);
@@ -118,7 +113,6 @@ export class RbdSnapshots implements Snapshots {
     });
     await pool.clone(imageOf(replica.volumeId), capture, image);
     await this.discard(replica, name);
-    await prepareImage(pool, image, prepare);
     const { file } = cleanUp.use(await exports.asDevice(pool, image));
     const kept = cleanUp.move();
     return { file, [Symbol.asyncDispose]: () => kept.disposeAsync() };

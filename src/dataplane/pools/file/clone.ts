@@ -14,10 +14,11 @@ import { copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { type PoolPaths, writeToPool } from './pool-probe.js';
-import { checkPool } from './pool-directory.js';
+import { checkPool, readFromPool } from './pool-directory.js';
 import { createReplicaDirectory } from './replica-directory.js';
 import { findData } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
+import { headOf } from './usage.js';
 
 /** What a clone is made with. */
 export interface CloneParts {
@@ -41,7 +42,7 @@ export async function clone(ctx: Ctx, parts: CloneParts, replica: Replica, from:
 async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
   const { paths, staging } = parts;
   const { pool, sizeBytes: leastBytes } = replica;
-  const { prepare, progress } = from;
+  const { check, progress } = from;
   const source = await findSource(paths, replica, from);
   await checkPool(paths, pool);
   await rejectNewVolumeInMemory(paths, pool);
@@ -51,10 +52,7 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
   const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
   await copy.synced(ctx);
   const file = path.join(directory, BACKING_FILE);
-  if (prepare !== undefined) {
-    await prepare(file);
-    await writeToPool(paths, pool, () => syncPath(file), 'sync');
-  }
+  await check?.(await readFromPool(pool, () => headOf(file)));
   await createReplicaDirectory(ctx, paths, replica);
   // Data may have come back from the trash during the copy. From now on it cannot, because the directory exists.
   if ((await readBackingSize(paths, replica)) !== null) return;

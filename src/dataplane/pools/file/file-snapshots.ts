@@ -175,12 +175,7 @@ export class FileSnapshots implements Snapshots {
     return await publish(paths, replica, { directory, label: shared.label, isCopy: true });
   }
 
-  async keepPrivate(
-    ctx: Ctx,
-    replica: Replica,
-    name: string,
-    prepare: CloneSource['prepare'],
-  ): Promise<PrivateCopy> {
+  async keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy> {
     const { paths } = this.#parts;
     const capture = this.#captures.take(directoryOf(paths, replica, name));
     if (capture === undefined) throw missingCapture(name);
@@ -189,7 +184,6 @@ export class FileSnapshots implements Snapshots {
     try {
       // Only the sync tells whether the disk has taken all of the copy.
       await copy.synced(ctx);
-      await prepare?.(path.join(stagingDirectory.directory, BACKING_FILE));
     } catch (reason) {
       await dispose();
       throw reason;

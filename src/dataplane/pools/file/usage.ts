@@ -3,7 +3,7 @@ import { constants } from 'node:fs';
 import { lstat } from 'node:fs/promises';
 import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
-import type { ReplicaKey, ReplicaUsage } from '../pool.js';
+import { HEAD_BYTES, type ReplicaKey, type ReplicaUsage } from '../pool.js';
 import { backingFile } from './layout.js';
 import { onPool } from './pool-directory.js';
 
@@ -27,15 +27,12 @@ export async function allocatedBytesOf(file: string): Promise<number> {
   return (await lstat(file)).blocks * 512;
 }
 
-/** Covers the superblocks of ext4 and xfs. */
-const HEAD_BYTES = 4096;
-
 /** Reads the first bytes of a replica (`Pool.readHead`). */
 export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer> {
   return onPool(replica.pool, () => headOf(paths.view(backingFile(paths, replica))));
 }
 
-async function headOf(file: string): Promise<Buffer> {
+export async function headOf(file: string): Promise<Buffer> {
   await using handle = await openUntrusted(file, constants.O_RDONLY);
   return (await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)).buffer;
 }
@@ -47,7 +44,7 @@ async function measure(file: string): Promise<ReplicaUsage> {
 
 /**
  * How much space a file system keeps for itself without writing to it: it is not free, but takes no space in the pool. Depends only
- * on mkfs, so it is also correct while the file system is mounted. 0 for btrfs, whose kernel reports what it has written.
+ * on mkfs, so it is also correct while the file system is mounted.
  */
 export function idleBytes(head: Buffer): number {
   const bytes = claimedIdleBytes(head);

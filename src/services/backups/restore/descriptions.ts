@@ -8,6 +8,7 @@ import { parseProjectName } from '../../projects/manifest.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
 import {
   type Backup,
+  needsUnknownFileSystem,
   PROJECT_FILE,
   projectDescriptionShape,
   VOLUME_FILE,
@@ -99,7 +100,9 @@ export function recreationOf(backup: Backup, description: VolumeDescription, to:
   const options: Texts = {};
   const notes: string[] = [];
   for (const [name, text] of Object.entries(description.options)) {
-    const obstacle = obstacleOf(name, text, to);
+    const obstacle = needsUnknownFileSystem(description, name)
+      ? 'this version lacks its file system, so it has the default one'
+      : obstacleOf(name, text, to);
     if (obstacle === null) options[name] = text;
     else notes.push(`volume ${to.name} does not get the option ${quote(`${name}=${text}`)}: ${obstacle}`);
   }

@@ -25,7 +25,13 @@ import type { OperationRecord, VolumeRecord } from '../../../cluster/state/recor
 import { backupPlanOf, lineageOf } from '../backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
-import { type Backup, backupShape, VOLUME_FILE, volumeDescriptionShape } from '../format.js';
+import {
+  type Backup,
+  backupShape,
+  needsUnknownFileSystem,
+  VOLUME_FILE,
+  volumeDescriptionShape,
+} from '../format.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
@@ -211,7 +217,8 @@ export class Verifications {
         'internal',
         `backup ${id.slice(0, 8)} has no valid ${VOLUME_FILE}: make a new backup`,
       );
-    return Object.fromEntries(Object.entries(data.options).filter(([name]) => KEPT_OPTIONS.includes(name)));
+    const isKept = (name: string) => KEPT_OPTIONS.includes(name) && !needsUnknownFileSystem(data, name);
+    return Object.fromEntries(Object.entries(data.options).filter(([name]) => isKept(name)));
   }
 
   /** The size of a backup includes the holes of its files, so the volume itself may say more exactly what they take. */

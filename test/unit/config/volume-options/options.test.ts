@@ -93,18 +93,10 @@ describe('parseOptions', () => {
       { mkfsOptions: ['-m', 'reflink=1,rmapbt=0', '-i', 'size=1024'] },
     ],
     [
-      { fs: 'btrfs', mkfs: '-M --csum=xxhash -d dup' },
-      { mkfsOptions: ['-M', '--csum', 'xxhash', '-d', 'dup'] },
-    ],
-    [
       { mount: 'noatime, commit=30,data=journal' },
       { mountOptions: ['noatime', 'commit=30', 'data=journal'] },
     ],
-    [
-      { fs: 'btrfs', mount: 'compress=zstd:3,discard=async' },
-      { mountOptions: ['compress=zstd:3', 'discard=async'] },
-    ],
-    [{ fs: 'btrfs', mount: 'compress,discard' }, { mountOptions: ['compress', 'discard'] }],
+    [{ mount: 'barrier,discard' }, { mountOptions: ['barrier', 'discard'] }],
   ])('reads %j', (options, expected) => {
     expect(parse(options)).toMatchObject(expected);
   });
@@ -119,8 +111,7 @@ describe('parseOptions', () => {
     [{ size: '70368744177665' }, 'option size:', '64 TiB'],
     [{ size: '20' }, 'did you mean 20G?'],
     [{ size: '299M', fs: 'xfs' }, 'at least 300 MiB for xfs'],
-    [{ size: '127M', fs: 'btrfs' }, 'at least 128 MiB for btrfs'],
-    [{ fs: 'zfs' }, 'option fs: "zfs"', 'ext4, xfs, btrfs'],
+    [{ fs: 'btrfs' }, 'option fs: "btrfs"', 'ext4, xfs'],
     [{ fs: 'EXT4' }, 'option fs:'],
     [{ uid: '-1' }, 'option uid: "-1"', '0 to 4294967294'],
     [{ uid: '4294967295' }, 'option uid:'],
@@ -207,20 +198,6 @@ describe('parseOptions', () => {
   });
 
   it.each([
-    '-f',
-    '-r /etc',
-    '--rootdir=/etc',
-    '--rootdir /etc',
-    '-b 1G',
-    '-U x',
-    '-Mx',
-    '-d raid1',
-    '-O raid56',
-  ])('rejects the btrfs mkfs option %s', (mkfs) => {
-    expect(rejectionOf({ fs: 'btrfs', mkfs })).toMatch(/^option mkfs: /);
-  });
-
-  it.each([
     ...[
       'ro',
       'rw',
@@ -255,13 +232,6 @@ describe('parseOptions', () => {
   ])('rejects the ext4 mount option %s', (mount) => {
     expect(rejectionOf({ mount })).toMatch(/^option mount: .*allowed: /);
   });
-
-  it.each(['device=/dev/sda', 'subvol=/x', 'degraded', 'rescue=all', 'compress=zstd:16', 'compress=gzip'])(
-    'rejects the btrfs mount option %s',
-    (mount) => {
-      expect(rejectionOf({ fs: 'btrfs', mount })).toMatch(/^option mount: /);
-    },
-  );
 
   it('suggests a similar mount option', () => {
     expect(rejectionOf({ mount: 'noatme' })).toContain('did you mean noatime?');
@@ -299,7 +269,7 @@ describe('parseOptions', () => {
       'x',
       '__proto__',
     );
-    const value = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('xfs', 'btrfs', '1G', '0755', '5'));
+    const value = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('xfs', '1G', '0755', '5'));
     fc.assert(
       fc.property(fc.dictionary(key, value), (options) => {
         try {

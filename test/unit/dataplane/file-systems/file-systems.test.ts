@@ -97,7 +97,7 @@ describe('a disk', () => {
     await expect(fileSystems.probe(ctx(), directory)).rejects.toThrow('cannot be read');
   });
 
-  it.each(['ext4', 'xfs', 'btrfs'] as const)('is recognized as %s', async (type) => {
+  it.each(['ext4', 'xfs'] as const)('is recognized as %s', async (type) => {
     await fileSystems.make(ctx(), disk, format(type));
     expect(await fileSystems.probe(ctx(), disk)).toBe(type);
   });
@@ -120,7 +120,7 @@ describe('a disk', () => {
     await expect(fileSystems.make(ctx(), disk, format('xfs'))).rejects.toThrow('mkfs.xfs failed');
   });
 
-  it.each(['ext4', 'xfs', 'btrfs'] as const)('is formatted as %s before its first mount', async (type) => {
+  it.each(['ext4', 'xfs'] as const)('is formatted as %s before its first mount', async (type) => {
     expect(await fileSystems.makeBeforeFirstMount(ctx(), disk, format(type))).toBe(true);
     expect(await fileSystems.probe(ctx(), disk)).toBe(type);
     // From now on, the disk may contain data.
@@ -131,9 +131,7 @@ describe('a disk', () => {
   it('stays blank and keeps its size if formatting before the first mount fails', async () => {
     const { size } = statSync(disk);
     expect(await fileSystems.makeBeforeFirstMount(ctx(), disk, format('ext4', ['-N', 'many']))).toBe(false);
-    expect(await fileSystems.makeBeforeFirstMount(ctx(AbortSignal.abort()), disk, format('btrfs'))).toBe(
-      false,
-    );
+    expect(await fileSystems.makeBeforeFirstMount(ctx(AbortSignal.abort()), disk, format('xfs'))).toBe(false);
     expect([statSync(disk).size, statSync(disk).blocks]).toEqual([size, 0]);
   });
 
@@ -173,8 +171,7 @@ it.each([
   ['ext4', { mountOptions: ['noatime'] }, 'dioread_lock,discard,noatime'],
   ['ext4', {}, 'dioread_lock,discard'],
   ['xfs', { mountOptions: ['noatime'] }, 'discard,nouuid,noatime'],
-  ['btrfs', {}, 'discard'],
-  ['btrfs', { provision: 'thick' }, 'discard,nodiscard'],
+  ['xfs', { provision: 'thick' }, 'discard,nouuid,nodiscard'],
 ] as const)(
   'mounts %s with the options that it needs, then those of the volume: %j',
   async (type, options, expected) => {
@@ -189,7 +186,7 @@ it.each([
 );
 
 it('mounts nothing with an option that only a forged record can have', async () => {
-  const volume = { ...format('btrfs'), mountOptions: ['device=sda'] };
+  const volume = { ...format('xfs'), mountOptions: ['logdev=sda'] };
   const mountpoint = join(directory, 'mnt');
   await expect(fileSystems.mount(ctx(), { device: disk, mountpoint, volume })).rejects.toThrow(
     'is not allowed',
@@ -200,7 +197,6 @@ it('mounts nothing with an option that only a forged record can have', async () 
 it.each([
   ['ext4', /-E (\S*,)?nodiscard\b/],
   ['xfs', / -K /],
-  ['btrfs', / -K /],
 ] as const)('creates %s without a discard of the whole disk', async (type, expected) => {
   const given = await argumentsOf(`mkfs.${type}`, () => fileSystems.make(ctx(), disk, format(type)));
   expect(given).toMatch(expected);

@@ -36,7 +36,7 @@ function make(fs: FileSystem, sizeBytes: number, options = '', more: Partial<Vol
     ...mkfsArguments({ ...defaultOptions, fs, sizeBytes, mkfsOptions, sectorBytes, ...more }),
     disk,
   );
-  const tools = { ext4: 'dumpe2fs -h', xfs: 'xfs_info', btrfs: 'btrfs inspect-internal dump-super' };
+  const tools = { ext4: 'dumpe2fs -h', xfs: 'xfs_info' };
   const [program = '', ...args] = tools[fs].split(' ');
   const facts = run(program, ...args, disk);
   return { facts, usedBytes: statSync(disk).blocks * 512 };
@@ -93,18 +93,10 @@ it('ext4 in a thick volume initializes its inode tables at once: the kernel woul
   expect(thick).toBeGreaterThan((thin ?? 0) + 150 * MIB);
 });
 
-it('a small btrfs stores data and metadata in one area, unless the user chooses a layout', () => {
-  expect(make('btrfs', 128 * MIB).facts).toContain('MIXED_GROUPS');
-  for (const options of ['-m dup', '-n16k'])
-    expect(make('btrfs', 128 * MIB, options).facts).not.toContain('MIXED_GROUPS');
-  expect(make('btrfs', GIB).facts).not.toContain('MIXED_GROUPS');
-});
-
 it.each([
   ['ext4', ['-d', 'host']],
   ['ext4', ['-z', 'undo']],
   ['xfs', ['-p', 'host']],
-  ['btrfs', ['--rootdir=..']],
 ] as const)('passes no option to mkfs.%s that only a forged record can have: %j', (fs, mkfsOptions) => {
   expect(() => mkfsArguments({ ...defaultOptions, fs, mkfsOptions })).toThrow('is not allowed');
 });

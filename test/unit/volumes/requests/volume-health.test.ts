@@ -37,7 +37,7 @@ function use(usedMib: number, more: Partial<Use> = {}): Use {
     used: usedMib * MIB,
     free: (1024 - usedMib) * MIB,
     balloon: 0,
-    files: null,
+    files: { used: 1, free: 1000 },
   };
   return {
     volume: 'db',

@@ -16,7 +16,7 @@ const full: Use = {
   free: 102 * MIB,
   balloon: 0,
   used: 922 * MIB,
-  files: null,
+  files: { used: 1, free: 1000 },
   stalledMs: 0,
   isPoolFull: false,
   isStoredHere: false,

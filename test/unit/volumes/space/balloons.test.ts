@@ -157,7 +157,13 @@ function start(node: string): Balloons {
             if (volume?.node !== node) return null;
             measured += 1;
             const { balloon, used } = volume;
-            return { free: freeIn(volume), balloon, used, files: null, device: '/dev/loop0' };
+            return {
+              free: freeIn(volume),
+              balloon,
+              used,
+              files: { used: 1, free: 1000 },
+              device: '/dev/loop0',
+            };
           }),
         ),
       slowWriters(_ctx, id) {

@@ -104,7 +104,6 @@ it.each([
   ],
   [{ free: 0, balloon: 800 * MIB }, 'volume db is full, because pool default is full: free some space'],
   [{ files: { used: 65_536, free: 0 } }, 'volume db has 65536 files, the maximum of its file system'],
-  [{ files: null }, null],
 ])('reports a full volume: %j', async (now, expected) => {
   space = { ...space, ...now };
   const found = await problem();
