@@ -7,6 +7,8 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
+import { createFileProtection } from '../../src/dataplane/pools/file/file-protection.js';
+import { holdFile } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/pools/file/layout.js';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
 import { createLog } from '../../src/log.js';
@@ -16,10 +18,11 @@ import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
 import type { PoolWorld } from '../fakes/pool.js';
 import { describeMoveMarks } from './move-marks-contract.js';
 import { describePool, type PoolUnderTest } from './pool-contract.js';
+import { describeProtection, type ProtectionUnderTest } from './protection-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
-function startFilePool(beforeMount?: (paths: HostPaths) => void): PoolUnderTest {
+function startFilePool(beforeMount?: (paths: HostPaths) => void): ProtectionUnderTest {
   const root = mkdtempSync(join(tmpdir(), 'pool-'));
   const paths = createHostPaths(root, '/mnt');
   const directory = paths.view(paths.pool('default'));
@@ -30,6 +33,15 @@ function startFilePool(beforeMount?: (paths: HostPaths) => void): PoolUnderTest 
   const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', directory]);
   return {
     pool: createFilePools({ paths, mounter: poolMounter }).of('default'),
+    protection: createFileProtection(paths, {
+      ...poolMounter,
+      guard: () => Promise.reject(new Error('unused')),
+    }),
+    async replaceInUse(replica) {
+      const file = paths.view(backingFile(paths, replica));
+      await holdFile(paths, replica);
+      execFileSync('sh', ['-c', 'cp "$0" "$0.new" && mv "$0.new" "$0"', file]);
+    },
     lose(replica) {
       rmSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
     },
@@ -55,6 +67,7 @@ const replica = {
 
 describePool('of files', ctx, startFilePool);
 describeMoveMarks('of files', ctx, startFilePool);
+describeProtection('on a disk', ctx, startFilePool);
 
 it('a file pool neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
   const world = startFilePool((paths) => {
@@ -99,13 +112,18 @@ function startFakePool(pool: Pool, world: PoolWorld): PoolUnderTest {
   };
 }
 
-function startMemoryPool(): PoolUnderTest {
-  const { pool, world } = createFakeDataPlane();
-  return startFakePool(pool, world);
+function startMemoryPool(): ProtectionUnderTest {
+  const { pool, protection, world } = createFakeDataPlane();
+  return {
+    ...startFakePool(pool, world),
+    protection,
+    replaceInUse: ({ volumeId }) => world.replaced.add(volumeId),
+  };
 }
 
 describePool('in memory', ctx, startMemoryPool);
 describeMoveMarks('in memory', ctx, startMemoryPool);
+describeProtection('in memory', ctx, startMemoryPool);
 
 function startSharedPool(): PoolUnderTest {
   const shared = new FakeSharedPool();

@@ -75,6 +75,8 @@ export interface World extends PoolWorld, FreezeWorld {
   readonly dataBytes: Map<string, number>;
 }
 
+const FILE_IDENTITY = '1:1';
+
 const same = (one: unknown, other: unknown) => JSON.stringify(one) === JSON.stringify(other);
 
 /** Compares only the fields that belong to an iSCSI session. */
@@ -167,14 +169,17 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
 
   const pools = createFakePools(world, effect);
   const protection: FileProtection = {
-    identify: () => Promise.resolve('1:1'),
+    identify: ({ volumeId }) => Promise.resolve(world.backing.has(volumeId) ? FILE_IDENTITY : null),
     rejectOtherDevice: () => Promise.resolve(),
     rejectReplaced: ({ volumeId }) =>
       world.replaced.has(volumeId) ? Promise.reject(replacedError()) : Promise.resolve(),
-    markOutdated: () => Promise.resolve(),
+    markOutdated({ volumeId }, openFile) {
+      if (openFile !== FILE_IDENTITY) world.replaced.add(volumeId);
+      return Promise.resolve();
+    },
     guard: () => Promise.resolve(),
     isUsedBy: () => Promise.resolve(false),
-    markOverwritten: () => Promise.resolve(),
+    markOverwritten: ({ volumeId }) => Promise.resolve(void world.replaced.add(volumeId)),
     removeSecondName: () => Promise.resolve(),
   };
 
@@ -304,7 +309,9 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
 
   const grower: Grower = {
     canGrow: (fs) => Promise.resolve(fs !== 'ext4' || world.hasSysResource),
-    async grow(_ctx, { id, fs }) {
+    async grow(_ctx, { id, name, fs }) {
+      if (![...world.mounts.values()].includes(world.devices.get(id)?.device ?? ''))
+        throw new AppError('unavailable', `volume ${name} is not mounted yet`);
       if (!(await grower.canGrow(fs))) throw new AppError('internal', 'Operation not permitted');
       await effect(`growMounted ${id}`, () => {
         fillDevice(id);

@@ -60,9 +60,7 @@ async function problem(): Promise<string | null> {
   const found = use.of('db');
   if (!found) throw new Error('it is not measured');
   const full = fullnessOf(found);
-  return (
-    stalledProblemOf(found) ?? (full && fullText(full, { ...found, name: 'db' }, found.files?.used ?? 0))
-  );
+  return stalledProblemOf(found) ?? (full && fullText(full, { ...found, name: 'db' }, found.files.used));
 }
 
 it('measures the volumes that are mounted on this host', async () => {
@@ -106,9 +104,7 @@ it.each([
   [{ files: { used: 65_536, free: 0 } }, 'volume db has 65536 files, the maximum of its file system'],
 ])('reports a full volume: %j', async (now, expected) => {
   space = { ...space, ...now };
-  const found = await problem();
-  if (expected === null) expect(found).toBeNull();
-  else expect(found).toContain(expected);
+  expect(await problem()).toContain(expected);
 });
 
 it('measures how long a device has been idle, beginning with the first check', async () => {
