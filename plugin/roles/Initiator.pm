@@ -92,8 +92,7 @@ sub waits_for_target {
     return 0;
 }
 
-# The path contains the volume's ID because mkfs.btrfs treats loop devices whose files have the same path as one device: it
-# would refuse to format a volume while another one is mounted.
+# The plugin recognizes the loop device of a volume by this path (initiators.ts).
 sub export_file { my ($self) = @_; return "/run/lun-$self->{spec}{volume}" }
 
 sub start_qemu {

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
-#include <linux/btrfs.h>
 #include <linux/loop.h>
 #include <linux/magic.h>
 #include <stdint.h>
@@ -89,8 +88,6 @@ static int grow_mounted(int root, uint64_t bytes)
         return -1;
     if (found.f_type == XFS_SUPER_MAGIC)
         return grow_xfs(root, bytes);
-    if (found.f_type == BTRFS_SUPER_MAGIC)
-        return ioctl(root, BTRFS_IOC_RESIZE, &(struct btrfs_ioctl_vol_args){.name = "max"});
     const uint64_t blocks = bytes / (uint64_t)found.f_bsize;
     return ioctl(root, EXT4_RESIZE, &blocks);
 }

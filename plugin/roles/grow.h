@@ -13,6 +13,6 @@ int grow_device(const char *name);
 
 /*
  * Extends the file system that is mounted at the directory to `bytes`, the size of its block device. `device` is its st_dev. Needs
- * CAP_SYS_RESOURCE for ext4, and CAP_SYS_ADMIN for xfs and btrfs.
+ * CAP_SYS_RESOURCE for ext4, and CAP_SYS_ADMIN for xfs.
  */
 int grow_file_system(const char *directory, dev_t device, uint64_t bytes);

@@ -101,7 +101,7 @@ enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
 enum { SECTOR_BYTES = 512, TRIES = 100, MAX_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* A keeper that somebody has paused must not stop all volumes. */
 enum { KEEPER_SECONDS = 2 };
-/* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
+/* The first bytes cover the superblocks of the usual file systems. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
 enum { MIN_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
 /* The size limit of a volume's device. No file reaches it, so the device can grow: a change of the limit would wait for the disk. */
@@ -748,13 +748,6 @@ static int write_to_directory(int syncs)
     return futimens(directory, NULL) < 0 || (syncs && fsync(directory) < 0) ? FAILED : 0;
 }
 
-/* btrfs shows allocated blocks in `df` only after its next commit, so a new container would see the whole size for 30 s. */
-static int show_first_balloon(int file)
-{
-    struct statfs system;
-    return fstatfs(file, &system) == 0 && system.f_type == BTRFS_SUPER_MAGIC ? fsync(file) : 0;
-}
-
 /* After a failed allocation, xfs has its blocks behind the end of the file, where the next resize would free them. */
 static int keep_allocated(int file, off_t *end, off_t wanted)
 {
@@ -768,30 +761,13 @@ static int keep_allocated(int file, off_t *end, off_t wanted)
 }
 
 /*
- * Half of what is missing, until that is little. A request for all free space loses against a writer, and btrfs refuses it only
- * after a commit. On a busy disk the resize is given up by then, so it must have got most of its blocks before.
+ * Half of what is missing, until that is little. A request for all free space loses against a writer. On a busy disk the
+ * resize may be given up, so it must have got most of its blocks before.
  */
 static off_t next_step(off_t missing)
 {
     const off_t half = missing / 2 / MIN_STEP_BYTES * MIN_STEP_BYTES;
     return half > 0 ? half : missing;
-}
-
-static int open_balloon(const char *name)
-{
-    return open(name, O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
-}
-
-/*
- * A full btrfs may have no space to shorten a file, but it has a reserve to delete one. This is only for a balloon that is no
- * longer needed: writers would take the freed space before a smaller balloon could.
- */
-static int replace_with_empty_balloon(const char *name, int file)
-{
-    if (unlink(name) < 0 || close(file) < 0)
-        return -1;
-    const int empty = open_balloon(name);
-    return empty < 0 ? -1 : close(empty);
 }
 
 /*
@@ -801,22 +777,17 @@ static int replace_with_empty_balloon(const char *name, int file)
 static int resize_balloon(const char *name, off_t wanted)
 {
     struct stat found;
-    const int file = open_balloon(name);
+    const int file = open(name, O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
     /* An earlier resize that was killed may still be in its last system call. */
     if (file < 0 || flock(file, LOCK_EX) < 0 || fstat(file, &found) < 0)
         return -1;
-    /* That call has deleted the file. The plugin retries. */
-    if (found.st_nlink == 0) {
-        errno = ENOENT;
-        return -1;
-    }
     /* Starts again if the file has holes, because somebody has changed it. */
     off_t end = found.st_blocks * SECTOR_BYTES < found.st_size ? 0 : found.st_size;
     if (end > wanted)
         end = wanted;
     /* Also frees blocks behind the end of the file, which an interrupted call has left. */
     if (ftruncate(file, end) < 0)
-        return errno == ENOSPC && wanted == 0 && found.st_blocks > 0 ? replace_with_empty_balloon(name, file) : -1;
+        return -1;
     /* xfs allocates nothing at all if the space is not sufficient. So it is asked for less and less. */
     for (off_t step = wanted - end; end < wanted;) {
         if (step > next_step(wanted - end))
@@ -826,8 +797,6 @@ static int resize_balloon(const char *name, off_t wanted)
         else if (errno != ENOSPC || keep_allocated(file, &end, wanted) < 0 || (step /= 2) < MIN_STEP_BYTES)
             return -1;
     }
-    if (flock(file, LOCK_UN) < 0 || (found.st_size == 0 && wanted > 0 && show_first_balloon(file) < 0))
-        return -1;
     return close(file);
 }
 

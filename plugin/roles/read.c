@@ -36,7 +36,7 @@ enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, PROGRAM_WORD }
 /* restic has no such exit code. */
 enum { CANNOT_MOUNT = 120 };
 enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64, MIN_SECTOR_BYTES = 512 };
-/* Covers the superblocks of ext4, xfs and btrfs. */
+/* Covers the superblocks of the usual file systems. */
 enum { HEAD_BYTES = 128 * 1024 };
 static const unsigned long MOUNT_FLAGS = MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
 
