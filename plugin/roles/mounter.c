@@ -12,6 +12,7 @@
  *                                                              openebs-mounter pool ... (see pool.c)
  *                                                              openebs-mounter read ... (see read.c)
  *                                                              openebs-mounter confine ... (see confine.c)
+ *                                                              openebs-mounter idle (see src/operations/suspension/pins.ts)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -927,6 +928,9 @@ int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
         return hold_copy();
+    if (count == 2 && strcmp(arguments[1], "idle") == 0)
+        for (;;)
+            pause();
     if (count == 2 && strcmp(arguments[1], "freeze") == 0)
         return receive_freeze();
     if (count == 2 && (strcmp(arguments[1], "write") == 0 || strcmp(arguments[1], "sync") == 0))
@@ -957,7 +961,7 @@ int main(int count, char **arguments)
     if (count >= 3 && strcmp(arguments[1], "confine") == 0)
         return run_confined(arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | balloon ... | copy ... | cover ... | pool ... | read ... | confine ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | balloon ... | copy ... | cover ... | pool ... | read ... | confine ... | idle\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

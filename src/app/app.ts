@@ -156,8 +156,17 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
       core.notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
   });
   const services = startServices(ctx, core, plugin.services);
-  const { relieveLostHosts, resize } = startOperations(ctx, parts, core, services.kinds);
-  background = startBackground(ctx, { plugin, host, cluster, volumes, core, services, relieveLostHosts });
+  const { relieveLostHosts, resize, suspensions } = startOperations(ctx, parts, core, services.kinds);
+  background = startBackground(ctx, {
+    plugin,
+    host,
+    cluster,
+    volumes,
+    core,
+    services,
+    suspensions,
+    relieveLostHosts,
+  });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.
   if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);

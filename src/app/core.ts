@@ -3,6 +3,7 @@ import path from 'node:path';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
 import { OwnEvents } from '../docker/own-events.js';
+import { VolumeUsers } from '../operations/volume-users.js';
 import type { Core } from '../services/core.js';
 import type { Volumes } from '../volumes/build.js';
 import type { StartingService } from '../volumes/requests/starting-service.js';
@@ -74,6 +75,12 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     cache: cluster.cache,
     records: cluster.records,
     operations: cluster.operations,
+    users: new VolumeUsers({
+      records: cluster.records,
+      liveness: cluster.liveness,
+      link: cluster.link,
+      releaseFromUnavailableHost: volumes.releaseFromUnavailableHost,
+    }),
     liveness: cluster.liveness,
     inventory: cluster.inventory,
     link: cluster.link,

@@ -5,10 +5,15 @@ import { relieveLostHosts } from '../operations/lost-hosts.js';
 import type { OperationKind } from '../operations/operation.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
+import { serveSuspensions } from '../operations/suspension/operation-containers.js';
+import { ContainerPins } from '../operations/suspension/pins.js';
+import { Suspensions } from '../operations/suspension/suspensions.js';
+import { serveVolumeUsers } from '../operations/volume-users.js';
 import type { Core } from '../services/core.js';
 import type { CoreParts } from './core.js';
 
 export interface RunningOperations {
+  readonly suspensions: Suspensions;
   readonly resize: VolumeRouteDeps['resize'];
   /** Returns the names of the volumes whose controller this host has become. */
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
@@ -26,19 +31,34 @@ export function startOperations(
   const resizing = { liveness, node, operations, records, pools, upkeep: volumes.upkeep };
   const kinds = [resizeKind(resizing), ...kindsOfServices];
   void host.jobs.removeLeftovers(ctx);
+  const suspensions = startSuspensions(ctx, core);
   startRunner(ctx, {
     node,
     state,
     records,
     operations,
     localRequests: cluster.localRequests,
+    suspensions,
+    link: core.link,
     events,
     kinds,
     converge: (caller, name) => work.lockAndConverge(caller, name),
   });
   return {
+    suspensions,
     resize: (volume, size) => beginResize(ctx, resizing, volume, size),
     relieveLostHosts: (caller) =>
       relieveLostHosts(caller, { node, records, liveness, failoverAfterMs, duplicate, operations, kinds }),
   };
+}
+
+function startSuspensions(
+  ctx: Ctx,
+  { clusterId, engine, events, link, operations, paths, records }: Core,
+): Suspensions {
+  const pins = new ContainerPins({ engine, paths, cluster: clusterId });
+  const suspensions = new Suspensions(ctx, { engine, records, operations, events, paths, pins });
+  serveSuspensions(ctx, link, suspensions);
+  serveVolumeUsers(ctx, link, engine);
+  return suspensions;
 }

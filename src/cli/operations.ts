@@ -35,21 +35,16 @@ export function followOperation(
 
 /**
  * Follows an operation that moves data, which can take days. So it has no time limit, and prints why the plugin retries a step.
- * @throws Failure with the remark, which says where the data and the containers are now
  */
-export async function followMove(context: CommandContext, id: string): Promise<OperationMessage> {
-  let [printed, remark] = ['', ''];
+export function followMove(context: CommandContext, id: string): Promise<OperationMessage> {
+  let printed = '';
   const onSeen = (seen: OperationMessage) => {
     const { state, ending, error } = seen;
-    remark = seen.remark;
     if (state !== 'running' || ending !== null || error === '' || error === printed) return;
     context.printError(`retrying: ${error}\n`);
     printed = error;
   };
-  return follow(context, id, { timeoutMs: Infinity, onSeen }).catch((cause: unknown) => {
-    if (remark === '' || !(cause instanceof Failure)) throw cause;
-    throw new Failure(cause.exitCode, `${cause.message}\n${remark}`, { cause });
-  });
+  return follow(context, id, { timeoutMs: Infinity, onSeen });
 }
 
 interface Following {
@@ -80,9 +75,11 @@ async function follow(
     const text = `operation ${id} no longer exists, probably because somebody has restored older records of the cluster: repeat the command`;
     throw new Failure(exitCodes.failed, text);
   }
-  const { state, error, kind, subject } = operation;
+  const { state, error, kind, remark, subject } = operation;
   if (state === 'succeeded' || lastSteps.includes(operation.step)) return operation;
-  throw new Failure(exitCodes.failed, error || `the ${kind} of ${subject} was canceled`);
+  const reason = error || `the ${kind} of ${subject} was canceled`;
+  // The remark says where the data and the containers are now.
+  throw new Failure(exitCodes.failed, reason.includes(remark) ? reason : `${reason}\n${remark}`);
 }
 
 /** Says what an operation does now, or how it has ended. */

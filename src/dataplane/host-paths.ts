@@ -49,6 +49,10 @@ export interface HostPaths {
   readonly stateBackups: string;
   /** Has a file for each volume that an operation of this host is populating. */
   readonly populating: string;
+  /** Has a file for each operation that has stopped containers, with their configuration. */
+  readonly suspensions: string;
+  /** Has a directory for each pin. Like `containers`, its name marks a container as the plugin's. */
+  readonly pins: string;
   /** Has a file for each unfinished operation that only this host may ask for, with its parameters. */
   readonly operations: string;
   /** The files and directories of services. */
@@ -117,6 +121,8 @@ export function createHostPaths(
     identity: path.join(state, 'node.json'),
     stateBackups: path.join(state, 'state-backups'),
     populating: path.join(state, 'populating'),
+    suspensions: path.join(state, 'suspensions'),
+    pins: path.join(state, 'pins', 'containers'),
     operations: path.join(state, 'operations'),
     ofServices: filesOfServices.map((name) => childOf(state, name)),
     localState: path.join(state, 'local'),

@@ -18,6 +18,7 @@ import {
   type StoppedContainer,
 } from './container-state.js';
 import { type ListedContainer, type LocalVolume, nameOf, pluginVolumesOf } from './containers.js';
+import type { DockerEvent } from './docker-event.js';
 import type {
   Collection,
   Container,
@@ -43,6 +44,13 @@ export interface NamedNetwork {
 export interface VolumeMetadata {
   readonly labels: TextMap;
   readonly options: TextMap;
+}
+
+export interface EventQuery {
+  readonly sinceMs: number;
+  /** The engine waits for a time that its clock has not reached. */
+  readonly untilMs: number;
+  readonly filters?: Filters;
 }
 
 /** The states of a container that has its volumes mounted. One that waits for a restart has unmounted them. */
@@ -113,6 +121,9 @@ export abstract class DockerClient {
 
   /** The memory of a container's processes, without the page cache; 0 if the engine does not measure it. */
   abstract usedMemoryBytes(ctx: Ctx, containerId: string): Promise<number>;
+
+  /** The oldest first. The engine remembers 256 events, and none after a restart. */
+  abstract pastEvents(ctx: Ctx, query: EventQuery): Promise<DockerEvent[]>;
 
   abstract tag(ctx: Ctx, imageId: string, reference: string): Promise<void>;
 

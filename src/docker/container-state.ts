@@ -116,7 +116,8 @@ export function isFailedMount(error: string): boolean {
   return FAILED_MOUNT.test(error);
 }
 
-function failureOf(error: string): StartFailure | null {
+/** Reads from the engine's error why a container has not started. */
+export function failureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';
   if (FAILED_DEPENDENCY.test(error)) return 'dependency';
   return error.includes(CANCELED) ? 'canceled' : null;

@@ -57,6 +57,7 @@ class HostEngine extends HttpDockerClient {
   createAsleep: OwnContainers['createAsleep'] = (...args) => this.#own.createAsleep(...args);
   removeContainer: OwnContainers['removeContainer'] = (...args) => this.#own.removeContainer(...args);
   runJob: OwnContainers['runJob'] = (...args) => this.#own.runJob(...args);
+  startPin: OwnContainers['startPin'] = (...args) => this.#own.startPin(...args);
   startJob: OwnContainers['startJob'] = (...args) => this.#own.startJob(...args);
 
   /** The plugin's own containers, by the names that the plugin gave them. If two have the same name, the running one counts. */

@@ -6,7 +6,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
-import { DockerClient, type Filters, type VolumeMetadata } from './client.js';
+import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
 import { runCommand, type ShellCommand } from './container-commands.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import {
@@ -44,13 +44,6 @@ const UNLIMITED_STOP_SECONDS = 600;
 const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
 
 /** Asks for past events. The times are milliseconds since 1970, by the clock of the engine. */
-export interface EventQuery {
-  readonly sinceMs: number;
-  /** The engine waits for a time that its clock has not reached. */
-  readonly untilMs: number;
-  readonly filters?: Filters;
-}
-
 export class HttpDockerClient extends DockerClient {
   readonly #docker: Docker;
 
@@ -240,7 +233,6 @@ export class HttpDockerClient extends DockerClient {
     );
   }
 
-  /** The engine remembers 256 events, and none after a restart. */
   pastEvents(ctx: Ctx, { sinceMs, untilMs, filters }: EventQuery): Promise<DockerEvent[]> {
     const [since, until] = [sinceMs, untilMs].map((ms) => (ms / 1000).toFixed(3));
     const query = { since, until, ...(filters && { filters }) };

@@ -4,6 +4,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { ASLEEP, isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { failPoint } from '../lib/fail-points.js';
+import { asObject } from '../lib/json.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 import { checkEngineVersion, readInfo } from './about-engine.js';
@@ -55,6 +56,14 @@ export interface JobContainerMount {
   readonly isReadOnly: boolean;
   /** `source` is the name of a Docker volume. The engine creates one that does not exist. */
   readonly isVolume?: boolean;
+}
+
+/** The ID of an image, or the name of a volume that exists. */
+export type Pinned = { readonly image: string } | { readonly volume: string };
+
+/** How a pin is created (operations/suspension/pins.ts). Its command must be a static program in one of its binds. */
+export interface PinSpec extends Pick<ContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
+  readonly pinned: Pinned;
 }
 
 /** How a container that runs once has ended. */
@@ -155,6 +164,24 @@ export class OwnContainers {
       await container.start({ abortSignal });
     };
     await call(ctx, `run container ${spec.name}`, start, CREATE_TIMEOUT_MS);
+  }
+
+  /** Makes sure that the container of a pin runs. */
+  async startPin(ctx: Ctx, spec: PinSpec): Promise<void> {
+    const nothing = { capabilities: [], devices: [], deviceRules: [], stopTimeoutSeconds: 1 };
+    const role = { ...spec, ...nothing, securityOptions: ['label=disable', 'no-new-privileges'] };
+    const options = await this.#optionsOf(ctx, role);
+    await call(ctx, `run container ${spec.name}`, async (abortSignal) => {
+      const id = 'image' in spec.pinned ? spec.pinned.image : (options.Image ?? '');
+      const image = await this.#docker.getImage(id).inspect();
+      await this.#create(asPin(options, spec, image), abortSignal);
+      await this.#docker
+        .getContainer(spec.name)
+        .start({ abortSignal })
+        .catch((reason: unknown) => {
+          if (statusOf(reason) !== 304) throw reason;
+        });
+    });
   }
 
   /**
@@ -335,6 +362,44 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
       Tmpfs: Object.fromEntries(inMemory),
       // dockerode's type asks for volume options that the engine does not need.
       Mounts: Mounts as Docker.MountSettings[],
+      LogConfig: { Type: 'none', Config: {} },
+    },
+  };
+}
+
+/** Switches off all that the image would add, so that nothing takes the pin for the application. */
+function asPin(
+  { Cmd = [], HostConfig, Labels, ...options }: CreateOptions,
+  { pinned }: PinSpec,
+  { Config, Id }: Docker.ImageInspectInfo,
+): CreateOptions {
+  const inherited = Object.keys(asObject(Config.Labels)).map((name) => [name, ''] as const);
+  // The engine would create an anonymous volume for each.
+  const covers = Object.keys(asObject(Config.Volumes)).map((Target) => ({ Type: 'tmpfs', Target }));
+  const held = 'volume' in pinned ? [pinned.volume] : [];
+  const volumes = held.map((Source) => {
+    return { Type: 'volume', Source, Target: '/pinned', ReadOnly: true, VolumeOptions: { NoCopy: true } };
+  });
+  return {
+    ...options,
+    Image: Id,
+    Entrypoint: Cmd,
+    User: '0:0',
+    WorkingDir: '/',
+    StopSignal: 'SIGKILL',
+    Healthcheck: { Test: ['NONE'] },
+    Labels: {
+      ...Object.fromEntries(inherited),
+      ...Labels,
+      SERVICE_IGNORE: 'true',
+      'traefik.enable': 'false',
+    },
+    HostConfig: {
+      ...HostConfig,
+      NetworkMode: 'none',
+      Tmpfs: {},
+      // dockerode's type asks for a source and for options that the engine does not need.
+      Mounts: [...(HostConfig?.Mounts ?? []), ...covers, ...volumes] as Docker.MountSettings[],
       LogConfig: { Type: 'none', Config: {} },
     },
   };

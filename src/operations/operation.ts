@@ -9,6 +9,7 @@ import type { Backoff } from '../lib/retry.js';
 import type { Parent } from '../cluster/state/operation-record.js';
 import type { OperationRecord, Reservation } from '../cluster/state/records.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
+import type { OperationContainers } from './suspension/operation-containers.js';
 
 /** What it takes to read the records of one kind. */
 export interface KindShapes<Parameters = unknown, Checkpoint = unknown> {
@@ -100,6 +101,8 @@ export interface RunningOperation<Parameters, Checkpoint = unknown> {
   /** Undefined unless another operation has begun this one. */
   readonly parent: Parent | undefined;
   readonly children: Children;
+  /** Stops containers, which then run again however the operation ends. */
+  readonly containers: OperationContainers;
   /**
    * Waits until the parent is in the step that it has named. Returns at once if there is none.
    * @throws `conflict` if the parent ends before

@@ -11,6 +11,7 @@
  * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
  * - An operation that fails or is canceled first cancels its children. Its `undo` runs after their end, unless it
  *   `awaitsChildrenItself`.
+ * - No operation ends before the containers that it has suspended run again, or its result says why they do not.
  * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
  */
 import type { Ctx } from '../context.js';
@@ -36,6 +37,9 @@ import {
 } from './operation.js';
 import type { Operations } from './operations.js';
 import { Attempts, defaultVerdict, type Verdict } from './retries.js';
+import { OperationContainers } from './suspension/operation-containers.js';
+import type { Suspensions } from './suspension/suspensions.js';
+import type { LinkCalls } from '../cluster/link/link.js';
 import type { OwnEvents } from '../docker/own-events.js';
 
 /** What is needed to run the operations of this host. */
@@ -43,9 +47,11 @@ export interface RunnerDeps {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'watch'>;
-  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve' | 'current' | 'isOfCluster'>;
+  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve' | 'nodeName' | 'current' | 'isOfCluster'>;
   readonly operations: Operations;
   readonly localRequests: LocalRequests;
+  readonly suspensions: Suspensions;
+  readonly link: Pick<LinkCalls, 'request'>;
   readonly events: Pick<OwnEvents, 'note'>;
   readonly kinds: readonly OperationKind[];
   /** Brings the volume with this name to its requested state on this host. */
@@ -109,11 +115,13 @@ class Run {
   #progress: OperationRecord['progress'] = null;
   /** Those of the current step. */
   #attempts: Attempts | null = null;
+  #containers: OperationContainers;
   #nextChange = Promise.withResolvers<undefined>();
 
   constructor(deps: RunnerDeps, operation: OperationRecord) {
     this.#deps = deps;
     this.#begun = operation;
+    this.#containers = new OperationContainers(deps, operation);
     this.#children = new ChildOperations(deps, operation.id, this.#reportProgress);
   }
 
@@ -179,12 +187,19 @@ class Run {
   async #continue(ctx: Ctx): Promise<OperationRecord> {
     const { node, operations } = this.#deps;
     let operation = await operations.get(ctx, this.#begun.id);
+    // Another host may have suspended containers since this one last had the operation.
+    this.#containers = new OperationContainers(this.#deps, operation);
     if (isAdvancing(operation) && operation.node === node) operation = await this.#advance(ctx, operation);
     const { ending } = operation;
     if (ending === null || operation.node !== node) return operation;
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
+    const hasProblems = await this.#settleContainers(ctx, operation);
     await this.#deps.localRequests.remove(operation.id);
-    const ended = await operations.end(ctx, operation, ending);
+    const ended = await operations.end(
+      ctx,
+      operation,
+      hasProblems && ending === 'succeeded' ? 'failed' : ending,
+    );
     const { kind, subject, error } = ended;
     if (ended.state === 'failed')
       this.#deps.events.note({
@@ -256,6 +271,27 @@ class Run {
     }
   }
 
+  /**
+   * Resumes the containers if no step has done that, and adds to the result what has become of them.
+   * @returns true if one does not run
+   */
+  async #settleContainers(ctx: Ctx, { ending, volumes }: OperationRecord): Promise<boolean> {
+    const containers = this.#containers;
+    if (!containers.isSettled) await this.#release(ctx, volumes);
+    const problems = containers.isSettled ? [] : await containers.settle(ctx);
+    const [errors, remarks] =
+      ending === 'succeeded' ? [problems, containers.notes] : [[], [...problems, ...containers.notes]];
+    if (errors.length + remarks.length > 0)
+      await this.#change(ctx, (now) => ({
+        ...now,
+        error: errors.length > 0 ? errors.join('. Also, ') : now.error,
+        remark: [now.remark, ...remarks.filter((one) => !now.remark.includes(one))]
+          .filter((one) => one !== '')
+          .join('; '),
+      }));
+    return problems.length > 0;
+  }
+
   async #endChildren(ctx: Ctx): Promise<void> {
     const { id, kind } = this.#begun;
     await this.#deps.operations.cancelChildren(ctx, id);
@@ -279,6 +315,7 @@ class Run {
       failure: ending === 'failed' ? error : null,
       parent,
       children: this.#children,
+      containers: this.#containers,
       awaitParent: (ctx) => awaitParent(ctx, this.#deps, operation),
       awaitOther: (ctx, other, onChange) => follow(ctx, this.#deps, { id: other }, onChange),
       isLastAttempt: () => this.#attempts?.isLast ?? false,

@@ -1,4 +1,4 @@
-/** Lets an operation get its volumes for itself: finds their containers on whichever host, stops them, and starts them again. */
+/** Lets an operation get its volumes for itself: finds their containers on whichever host, and suspends them. */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { restartObstacles, type RunningContainer } from '../docker/container-state.js';
@@ -11,7 +11,7 @@ import type { VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import type { RunningOperation } from './operation.js';
-import { rejectUnlessRestartable, type StoppedContainers, type StopRequest } from './stopped-containers.js';
+import { rejectUnlessRestartable } from './suspension/suspensions.js';
 
 const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
   name: 'volume-users',
@@ -28,35 +28,9 @@ const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
   timeoutMs: 10_000,
 };
 
-const stopRoute: RequestRoute<StopRequest, null> = {
-  name: 'stop-volume-users',
-  action: 'stop the containers on',
-  input: z.object({
-    operation: z.string(),
-    volumes: z.array(z.string()).min(1),
-    only: z.array(z.string()).optional(),
-  }),
-  output: z.null(),
-};
-
-/** Takes the ID of an operation, and answers with the problems. */
-const startRoute: RequestRoute<string, string[]> = {
-  name: 'start-volume-users',
-  action: 'start the containers on',
-  input: z.string(),
-  output: z.array(z.string()),
-};
-
-/** Lets other hosts list, stop and start the containers of this one. */
-export function serveVolumeUsers(
-  ctx: Ctx,
-  link: LinkRoutes,
-  engine: Pick<Engine, 'runningUsers'>,
-  stopped: StoppedContainers,
-): void {
+/** Lets other hosts list the containers of this one. */
+export function serveVolumeUsers(ctx: Ctx, link: LinkRoutes, engine: Pick<Engine, 'runningUsers'>): void {
   link.serveRequest(ctx, usersRoute, (caller, { input }) => engine.runningUsers(caller, input));
-  link.serveRequest(ctx, stopRoute, (_caller, { input }) => stopped.stop(input).then(() => null));
-  link.serveRequest(ctx, startRoute, (_caller, { input }) => stopped.start(input));
 }
 
 /** What it takes to reach the users of volumes. */
@@ -72,8 +46,6 @@ export interface Takeover {
   readonly restart: boolean;
   /** False if the user's command has no option `--restart`, so that no error may recommend it. */
   readonly offersRestart?: boolean;
-  /** Saves the node for `start`, before it stops containers there. */
-  readonly beforeStop: (node: string) => Promise<void>;
 }
 
 /** The containers that use volumes on one host. */
@@ -118,40 +90,14 @@ export class VolumeUsers {
       const found = await this.#find(ctx, volumes);
       for (const users of found)
         this.#rejectUnlessStoppable(users, restart && stops < MOST_STOPS, offersRestart && !restart);
-      for (const { node, volumes: names } of found) {
-        await takeover.beforeStop(node);
-        await this.#deps.link.request(ctx, node, stopRoute, { operation: operation.id, volumes: names });
-      }
+      for (const { node, volumes: names } of found)
+        await operation.containers.suspendUsers(ctx, node, { volumes: names });
       if (found.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];
       for (const volume of volumes) await this.#deps.releaseFromUnavailableHost(ctx, volume);
       if (await tryToHold(ctx, operation, performance.now() > deadline)) return;
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
     }
-  }
-
-  /** Stops users of reserved volumes on one host, until `start`. The volumes stay available to others. */
-  async stop(ctx: Ctx, node: string, request: StopRequest): Promise<void> {
-    await this.#deps.link.request(ctx, node, stopRoute, request);
-  }
-
-  /**
-   * Starts the containers that the operation has stopped on these hosts. Does not wait for a host that is unavailable.
-   * @returns one sentence for each container that does not run
-   */
-  async start(ctx: Ctx, operation: string, nodes: readonly string[]): Promise<string[]> {
-    const { link, records } = this.#deps;
-    const problems = nodes.map(async (node) => {
-      const host = records.nodeName(node);
-      try {
-        const found = await link.request(ctx, node, startRoute, operation);
-        return found.map((problem) => `on host ${host}, ${problem}`);
-      } catch (reason) {
-        ctx.signal.throwIfAborted();
-        return [`${AppError.from(reason).message}. Host ${host} starts its containers as soon as it can`];
-      }
-    });
-    return (await Promise.all(problems)).flat();
   }
 
   async #fetch(ctx: Ctx, { volumes }: RunningOperation<unknown>): Promise<VolumeRecord[]> {

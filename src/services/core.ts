@@ -17,6 +17,7 @@ import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import type { Operations } from '../operations/operations.js';
+import type { VolumeUsers } from '../operations/volume-users.js';
 import type { VolumeWork } from '../volumes/converge/volume-work.js';
 import type { CephPools } from '../volumes/pools/ceph-pools.js';
 import type { Liveness } from '../volumes/records/liveness.js';
@@ -57,6 +58,7 @@ export interface Core {
   readonly cache: RecordCache;
   readonly records: VolumeRecords;
   readonly operations: Operations;
+  readonly users: VolumeUsers;
   readonly liveness: Liveness;
   readonly inventory: Inventory;
   readonly link: Link;

@@ -6,7 +6,7 @@ import { runningContainerOf } from '../../src/docker/container-state.js';
 import { nameOf } from '../../src/docker/containers.js';
 import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
-import { saveContainer } from '../../src/services/projects/saved-container.js';
+import { saveContainer } from '../../src/docker/saved-container.js';
 
 /** An engine that may have the objects of earlier tests. */
 export interface EngineUnderTest {

@@ -13,7 +13,6 @@ import type { ComposeSource } from '../../src/docker/compose-source.js';
 import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import { VolumeUsers } from '../../src/operations/volume-users.js';
 import type { ProjectView } from '../../src/services/projects/project-requests.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../src/cluster/state/records.js';
@@ -119,7 +118,6 @@ export class BackupCluster extends UndoCluster {
       notifications: new Notifications(this.memory),
       snapshots: built.service,
       privateSnapshots: built.privateSnapshots,
-      users: new VolumeUsers(parts),
       engine: this.#projectEngine(node),
       projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
       hostFiles: {
@@ -171,26 +169,29 @@ export class BackupCluster extends UndoCluster {
   }
 
   #listed(node: string) {
-    return [...this.containers]
-      .filter(([, container]) => container.node === node)
-      .map(([name, { volume }]) => {
-        return {
-          id: name,
-          name,
-          image: 'app',
-          volumes: [volume],
-          project: this.labels.get(name)?.[PROJECT_LABEL] ?? '',
-        };
-      });
+    return Array.from(this.engines[node as Node].containers.keys(), (name) => ({
+      id: name,
+      name,
+      image: 'app',
+      volumes: [this.#volumeOf(node, name)],
+      project: this.labels.get(name)?.[PROJECT_LABEL] ?? '',
+    }));
+  }
+
+  #volumeOf(node: string, container: string): string {
+    const [bind = ''] = this.engines[node as Node].containers.get(container)?.spec.HostConfig?.Binds ?? [];
+    return bind.split(':')[0] ?? '';
   }
 
   #projectEngine(node: string): DockerClient {
+    const engine = this.engines[node as Node];
     const inspect: DockerClient['inspect'] = async (_ctx, kind, key) => {
       const found = await this.#answer(node, kind, key);
       return found && parseInspection(kind, found);
     };
     return stub<DockerClient>({
-      ...this.engineOf(node),
+      runningUsers: (ctx, volumes) => engine.runningUsers(ctx, volumes),
+      stopContainer: (ctx, id) => engine.stopContainer(ctx, id),
       userContainers: () => Promise.resolve(this.#listed(node)),
       runInContainer: (_ctx, { container, text, user }) => {
         this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
@@ -221,7 +222,7 @@ export class BackupCluster extends UndoCluster {
       Image: 'sha256:2',
       Config,
       HostConfig: { Binds: this.binds.map((file) => `${file}:/bound`) },
-      Mounts: [{ Name: this.containers.get(key)?.volume }],
+      Mounts: [{ Name: this.#volumeOf(node, key) }],
     };
   }
 

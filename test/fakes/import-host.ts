@@ -71,14 +71,19 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
 
   override async remove(ctx: unknown, kind: Collection, key: string): Promise<void> {
     if (kind !== 'volumes') return super.remove(ctx, kind, key);
-    if ([...this.containers.keys()].some((name) => this.localsOf(name).includes(key)))
+    if (this.isPinned(key) || [...this.containers.keys()].some((name) => this.localsOf(name).includes(key)))
       throw new AppError('conflict', `volume ${key} is in use`);
     if (!this.volumes.delete(key)) throw new Error(`this would remove the plugin's volume ${key}`);
     this.directories.delete(directoryOf(key));
   }
 
+  protected override deleteVolume(name: string): void {
+    super.deleteVolume(name);
+    this.directories.delete(directoryOf(name));
+  }
+
   override async startContainer(ctx: unknown, name: string): Promise<void> {
-    if (this.localsOf(name).some((volume) => !this.directories.has(directoryOf(volume))))
+    if (this.localsOf(this.nameOf(name)).some((volume) => !this.directories.has(directoryOf(volume))))
       throw new AppError('conflict', 'no such file or directory');
     await super.startContainer(ctx, name);
   }
@@ -106,7 +111,9 @@ export class ImportHost extends UndoCluster {
   readonly #imports = new Map<string, Imports>();
 
   static override start(): Promise<ImportHost> {
-    return new ImportHost().openWith();
+    const cluster = new ImportHost();
+    cluster.hosts.one.engine = cluster.engine;
+    return cluster.openWith();
   }
 
   call<T>(call: (imports: Imports) => Promise<T>): Promise<T> {
@@ -121,6 +128,7 @@ export class ImportHost extends UndoCluster {
       ...parts,
       engine: this.engine,
       populator: this.undo('one').populator,
+      renameVolume: (ctx, volume, newName) => parts.service.rename(ctx, volume, newName),
       directoriesOf: () => this.#directories(),
     });
     this.#imports.set(parts.node, imports);

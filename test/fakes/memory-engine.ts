@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import type { EngineInfo } from '../../src/docker/about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
 import { endpointsOf } from '../../src/docker/container-spec.js';
+import type { DockerEvent } from '../../src/docker/docker-event.js';
 import {
   type Collection,
   type Container,
@@ -28,6 +29,9 @@ export interface FakeContainer {
   isRunning: boolean;
   /** RFC 3339. */
   finishedAt?: string;
+  startedAt?: string;
+  /** Name -> ID of the networks in which it has last run. */
+  networkIds?: Map<string, unknown>;
 }
 
 /** Counts for all engines, so that two of them never choose the same ID. */
@@ -44,6 +48,10 @@ export class MemoryEngine extends DockerClient {
   readonly volumes = new Map<string, JsonObject>();
   /** Such as `stop shop-db`, in their order. */
   readonly changes: string[] = [];
+  /** The removals that it remembers. */
+  readonly events: DockerEvent[] = [];
+  /** Operation -> the images and volumes that its pins use (memory-pins.ts). */
+  readonly pins = new Map<string, Set<string>>();
   /** The change that fails, as in `changes`. */
   failing = '';
   /** Returns what the driver says about a volume. */
@@ -123,9 +131,11 @@ export class MemoryEngine extends DockerClient {
     await this.#change(`remove ${name}`);
     if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
     const mounts = [...this.containers.values()].flatMap((one) => this.mountsOf(one));
-    if (kind === 'volumes' && mounts.some(({ Name }) => Name === key))
+    if (kind === 'volumes' && (this.isPinned(key) || mounts.some(({ Name }) => Name === key)))
       throw new AppError('conflict', `volume ${key} is in use`);
     if (kind === 'containers') this.containers.delete(name);
+    if (container) this.#note('container', 'destroy', container.id, name);
+    if (network) this.#note('network', 'destroy', key, name);
     for (const [place, one] of this.networks) if (one === network) this.networks.delete(place);
     if (kind === 'volumes') this.volumes.delete(key);
     if (kind === 'images') this.tags.delete(key);
@@ -134,7 +144,7 @@ export class MemoryEngine extends DockerClient {
   async create(_ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
     await this.#change(`create ${name}`);
     created += 1;
-    const id = createHash('sha256').update(String(created)).digest('hex');
+    const id = this.newId(name);
     if (kind === 'volumes' && !this.volumes.has(name))
       this.volumes.set(name, { Driver: 'local', ...spec, Name: name });
     if (kind === 'networks')
@@ -153,15 +163,24 @@ export class MemoryEngine extends DockerClient {
     this.containers.set(name, { id, name, imageId, spec: parsed, networks, isRunning: false });
   }
 
+  protected newId(_name: string): string {
+    return createHash('sha256').update(String(created)).digest('hex');
+  }
+
+  pastEvents(): Promise<DockerEvent[]> {
+    return Promise.resolve([...this.events]);
+  }
+
   async tag(_ctx: unknown, imageId: string, reference: string): Promise<void> {
     await this.#change(`tag ${reference}`);
     if (!this.images.has(imageId)) throw new AppError('conflict', `no such image: ${imageId}`);
     this.tags.set(reference, imageId);
   }
 
-  async connect(_ctx: unknown, network: string, name: string, endpoint: JsonObject): Promise<void> {
-    await this.#change(`connect ${name}`);
-    this.#existing(name).networks.set(network, endpoint);
+  async connect(_ctx: unknown, network: string, key: string, endpoint: JsonObject): Promise<void> {
+    await this.#change(`connect ${this.nameOf(key)}`);
+    this.#existing(key).networks.set(network, endpoint);
+    this.#existing(key).networkIds?.delete(network);
   }
 
   readFile(): Promise<null> {
@@ -179,20 +198,26 @@ export class MemoryEngine extends DockerClient {
     container.spec = { ...container.spec, HostConfig };
   }
 
-  async startContainer(_ctx: unknown, name: string): Promise<void> {
-    await this.#change(`start ${name}`);
-    const container = this.#existing(name);
+  async startContainer(_ctx: unknown, key: string): Promise<void> {
+    await this.#change(`start ${this.nameOf(key)}`);
+    const container = this.#existing(key);
     for (const network of container.networks.keys()) {
       const { length } = [...this.networks.values()].filter(({ Name }) => Name === network);
       if (length !== 1)
         throw new AppError('conflict', `network ${network} ${length === 0 ? 'not found' : 'is ambiguous'}`);
     }
+    for (const [network, id] of container.networkIds ?? [])
+      if (this.#network(network)?.['Id'] !== id)
+        throw new AppError('conflict', `network ${String(id)} not found`);
+    container.networkIds = new Map(
+      [...container.networks.keys()].map((one) => [one, this.#network(one)?.['Id']]),
+    );
     container.isRunning = true;
   }
 
-  async stopContainer(_ctx: unknown, name: string): Promise<void> {
-    await this.#change(`stop ${name}`);
-    const container = this.#container(name);
+  async stopContainer(_ctx: unknown, key: string): Promise<void> {
+    await this.#change(`stop ${this.nameOf(key)}`);
+    const container = this.#container(key);
     if (container) container.isRunning = false;
   }
 
@@ -215,6 +240,46 @@ export class MemoryEngine extends DockerClient {
       ...[...this.containers.values()].map(({ imageId }) => imageId),
     ]);
     for (const id of this.images.keys()) if (!used.has(id)) this.images.delete(id);
+  }
+
+  /** Does what `docker system prune --all --volumes` does. */
+  pruneAll(): void {
+    for (const { id, isRunning, name } of this.containers.values())
+      if (!isRunning && this.containers.delete(name)) this.#note('container', 'destroy', id, name);
+    this.#note('container', 'prune', '', '');
+    this.pruneNetworks();
+    for (const [name, { Driver, DriverOpts, Options }] of this.volumes) {
+      const isUsed = this.isPinned(name) || this.usersOf(name).length > 0;
+      if (Driver === 'local' && (DriverOpts ?? Options) === undefined && !isUsed) this.deleteVolume(name);
+    }
+    const used = [...this.containers.values()].map(({ imageId }) => imageId);
+    for (const id of this.images.keys()) if (!used.includes(id) && !this.isPinned(id)) this.images.delete(id);
+    for (const [tag, id] of this.tags) if (!this.images.has(id)) this.tags.delete(tag);
+  }
+
+  /** Does what `docker network prune` does. */
+  pruneNetworks(): void {
+    const running = [...this.containers.values()].filter(({ isRunning }) => isRunning);
+    for (const name of this.networks.keys())
+      if (!running.some(({ networks }) => networks.has(name))) this.networks.delete(name);
+  }
+
+  isPinned(imageOrVolume: string): boolean {
+    return [...this.pins.values()].some((pinned) => pinned.has(imageOrVolume));
+  }
+
+  protected deleteVolume(name: string): void {
+    this.volumes.delete(name);
+  }
+
+  /** Takes the ID or the name of a container. */
+  protected nameOf(key: string): string {
+    return this.#container(key)?.name ?? key;
+  }
+
+  #note(type: string, action: string, actorId: string, name: string): void {
+    const timeNano = String(BigInt(Date.now()) * 1_000_000n);
+    this.events.push({ type, action, actorId, attributes: { name }, scope: 'local', timeNano });
   }
 
   /** The names of the containers that mount a volume; by default only of those that run. */
@@ -269,7 +334,11 @@ export class MemoryEngine extends DockerClient {
       Name: `/${name}`,
       Created: '2026-01-01T00:00:00Z',
       Image: imageId,
-      State: { Running: isRunning, FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z' },
+      State: {
+        Running: isRunning,
+        StartedAt: container.startedAt,
+        FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z',
+      },
       Config,
       HostConfig,
       Mounts: this.mountsOf(container),

@@ -6,6 +6,7 @@ import { AppError } from '../../src/errors.js';
 import type { Link } from '../../src/cluster/link/link.js';
 import { Routes } from '../../src/cluster/link/routes.js';
 import { type StartedMoves, startMoves } from '../../src/services/moves/build.js';
+import { createDrains, type Drains } from '../../src/services/moves/drain.js';
 import type { MoveRequest } from '../../src/services/moves/moves.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
@@ -23,6 +24,7 @@ const POOL = { sizeBytes: 2 ** 40, freeBytes: 2 ** 39 };
 
 export class MoveCluster extends UndoCluster {
   readonly #moves = new Map<string, StartedMoves>();
+  readonly #drains = new Map<string, Drains>();
   readonly #tunnels = new Map<string, Routes>();
   #devices = 0;
 
@@ -68,9 +70,13 @@ export class MoveCluster extends UndoCluster {
         this.#tunnels.get(to)!.runTunnel({ name, from: parts.node, input, signal }),
     };
     serveReplicas(life, link, parts.pools);
-    const moves = startMoves(life, { ...parts, link });
+    const kinds = super.kindsOf(life, parts, built);
+    const { users } = this.undo(parts.node as Node);
+    const moves = startMoves(life, { ...parts, link, users });
     this.#moves.set(parts.node, moves);
-    return [...super.kindsOf(life, parts, built), moves.kind];
+    const drains = createDrains({ ...parts, state: this.memory, moves });
+    this.#drains.set(parts.node, drains);
+    return [...kinds, moves.kind, drains.kind];
   }
 
   worldOf(node: Node): World {
@@ -79,6 +85,10 @@ export class MoveCluster extends UndoCluster {
 
   moves(node: Node): StartedMoves {
     return this.#moves.get(node)!;
+  }
+
+  drains(node: Node): Drains {
+    return this.#drains.get(node)!;
   }
 
   /** Begins a move on the second host. */

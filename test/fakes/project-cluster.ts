@@ -79,6 +79,13 @@ export class ProjectCluster {
     return storingNode(await this.#record(name));
   }
 
+  async storeOn(name: string, node: string): Promise<void> {
+    const volume = await this.#record(name);
+    const replicas = [{ ...activeReplica(volume), node }] as const;
+    const value = records.volume.encode({ ...volume, replicas });
+    await this.memory.transact(ctx, { if: [], then: [{ put: keys.volume(name), value }] });
+  }
+
   /** Returns the names of the containers that run on a host. */
   running(node: Node): string[] {
     const all = [...this[node].engine.containers.values()];
@@ -162,10 +169,7 @@ export class ProjectCluster {
             if (NODES.some((one) => this[one].engine.usersOf(name).length > 0))
               throw new AppError('in_use', 'in use');
             await pass(caller, 'last', name);
-            const volume = await this.#record(name);
-            const replicas = [{ ...activeReplica(volume), node }] as const;
-            const value = records.volume.encode({ ...volume, replicas });
-            await this.memory.transact(ctx, { if: [], then: [{ put: keys.volume(name), value }] });
+            await this.storeOn(name, node);
           },
         },
       ],

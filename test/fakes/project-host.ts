@@ -11,7 +11,7 @@ import type { ProjectDeps } from '../../src/services/projects/deps.js';
 import { ManifestFiles } from '../../src/services/projects/manifest-files.js';
 import type { Configuration } from '../../src/services/projects/manifest.js';
 import { ProjectService } from '../../src/services/projects/project-service.js';
-import { HASH_LABEL } from '../../src/services/projects/saved-container.js';
+import { HASH_LABEL } from '../../src/docker/saved-container.js';
 import type { OperationRecord } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { ShortageError } from '../../src/volumes/space/snapshot-space.js';
@@ -105,6 +105,7 @@ export class ProjectHost {
 
   constructor(cluster?: SharedCluster) {
     this.host = createVolumeHost('auto', cluster);
+    this.host.engine = this.engine;
     this.directory = join(this.host.directory, 'projects');
   }
 

@@ -49,6 +49,7 @@ export class RestoreCluster extends UndoCluster {
   readonly emptied: string[] = [];
   /** What commands have printed while they ran. */
   readonly printed: string[] = [];
+  #onFollow: () => Promise<void> | undefined = () => undefined;
   readonly #restores = new Map<string, Restores>();
 
   static override start(): Promise<RestoreCluster> {
@@ -87,16 +88,28 @@ export class RestoreCluster extends UndoCluster {
     };
   }
 
+  /** Like `restore`, but the command hangs when it has begun its operation. */
+  beginRestore(words: string): Promise<unknown> {
+    return new Promise((begun, failed) => {
+      this.#onFollow = () => {
+        begun(undefined);
+        return new Promise(() => undefined);
+      };
+      this.restore(words).catch(failed);
+    });
+  }
+
   /** Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the user types that. */
   async restore(words: string, answer?: string): Promise<Output> {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
     const parsed = parseCommandLine(commandTable, ['backup', 'restore', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
-    const admin = adminClientOf(async ({ path, input }) =>
-      path === '/v1/operations'
+    const admin = adminClientOf(async ({ path, input }) => {
+      if (path.startsWith('/v1/operations')) await this.#onFollow();
+      return path === '/v1/operations'
         ? { operations: await this.operations() }
-        : this.on('one', () => this.#answer(path, input)),
-    );
+        : this.on('one', () => this.#answer(path, input));
+    });
     const engine = stub<Engine>({
       ask: () => Promise.resolve({ Volumes: [...this.registered.keys()].map((Name) => ({ Name })) }),
     });

@@ -126,6 +126,7 @@ export class SnapshotCluster {
         request: (caller, to, route, input, onProgress) =>
           this.#request({ caller, from: node, life }, to, route, input, onProgress),
       });
+      host.link = link;
       const events = { note: (event: OwnEvent) => this.events.push(event) };
       const parts = {
         ...deps,

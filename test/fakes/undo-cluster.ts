@@ -2,17 +2,18 @@
 import { mkdirSync } from 'node:fs';
 import { vi } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import type { ContainerState, RunningContainer } from '../../src/docker/container-state.js';
-import { AppError } from '../../src/errors.js';
+import type { ContainerSpec } from '../../src/docker/shapes.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import { resizeKind } from '../../src/operations/resize.js';
-import type { StoppedContainersDeps } from '../../src/operations/stopped-containers.js';
+import { serveSuspensions } from '../../src/operations/suspension/operation-containers.js';
+import { serveVolumeUsers, VolumeUsers } from '../../src/operations/volume-users.js';
 import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
 import { startUndo, type Undo } from '../../src/services/snapshots/undo.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { type OperationRecord, records, type VolumeRecord } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
-import { stub } from '../support/stub.js';
+import type { FakeContainer } from './memory-engine.js';
+import { MountingEngine } from './mounting-engine.js';
 import { type Node, NODES, type PluginParts, SnapshotCluster } from './snapshot-cluster.js';
 import { ctx } from './volume-host.js';
 import { RollbackReplicas } from '../../src/operations/rollback-replicas.js';
@@ -22,17 +23,7 @@ import type { Populator } from '../../src/operations/populating/populator.js';
 /** What the plugin of a host has beyond a `SnapshotPlugin`. */
 export interface UndoPlugin extends Undo, Pick<PluginParts, 'link'> {
   readonly populator: Populator;
-}
-
-/** A container. Its name is also its ID. */
-export interface FakeContainer {
-  readonly node: Node;
-  readonly volume: string;
-  obstacle: RunningContainer['obstacle'];
-  isRunning: boolean;
-  startedAtMs: number;
-  /** Why its starts fail. */
-  failure: 'mount' | 'other' | null;
+  readonly users: VolumeUsers;
 }
 
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -40,7 +31,7 @@ const POLLING = { timeout: 20_000, interval: 5 };
 export class UndoCluster extends SnapshotCluster {
   /** The data of both hosts. */
   readonly world = this.hosts.one.plane.world;
-  readonly containers = new Map<string, FakeContainer>();
+  readonly engines = { one: this.#createEngine('one'), two: this.#createEngine('two') };
   /** What the plugins have done with containers, for example `stop app`. */
   readonly actions: string[] = [];
   /** Awaited between the stop signal of a container and its end. */
@@ -74,14 +65,16 @@ export class UndoCluster extends SnapshotCluster {
     const { kind, service: snapshots } = built;
     const replicas = new RollbackReplicas(parts);
     mkdirSync(paths.view(paths.cache), { recursive: true });
+    serveVolumeUsers(life, link, this.hosts[node as Node].engine);
+    serveSuspensions(life, link, parts.suspensions);
+    const users = new VolumeUsers(parts);
     const undo = startUndo(life, {
       ...parts,
-      engine: this.engineOf(node),
-      retryMs: 10,
+      users,
       snapshots,
       replicas,
     });
-    this.#undos.set(node, { ...undo, link, populator: new HostPopulator({ ...parts, replicas }) });
+    this.#undos.set(node, { ...undo, link, users, populator: new HostPopulator({ ...parts, replicas }) });
     return [resizeKind(parts), kind, ...undo.kinds];
   }
 
@@ -141,24 +134,26 @@ export class UndoCluster extends SnapshotCluster {
     return vi.waitUntil(find, POLLING);
   }
 
-  /** Creates a container, and starts it as a user would. */
-  async run(node: Node, name: string, volume: string): Promise<FakeContainer> {
-    const container = { node, volume, obstacle: null, isRunning: false, startedAtMs: 0, failure: null };
-    this.containers.set(name, container);
-    await this.#start(name);
-    return container;
+  /** Creates a container with the volume, and starts it as a user would. */
+  async run(node: Node, name: string, volume: string, spec: ContainerSpec = {}): Promise<FakeContainer> {
+    const engine = this.engines[node];
+    engine.images.set('sha256:2', {});
+    engine.tags.set('app', 'sha256:2');
+    const HostConfig = { ...spec.HostConfig, Binds: [`${volume}:/data`, ...(spec.HostConfig?.Binds ?? [])] };
+    engine.containers.delete(name);
+    await engine.create(ctx, 'containers', name, { Image: 'app', ...spec, HostConfig });
+    await engine.startAsUser(ctx, name);
+    return engine.containers.get(name)!;
   }
 
   /** Stops a container as a user would. */
   async stop(name: string): Promise<void> {
-    const container = this.containers.get(name);
-    if (container?.isRunning !== true) return;
-    container.isRunning = false;
-    await this.on(container.node, ({ service }) => service.unmount(ctx, container.volume, name));
+    for (const node of NODES) await this.engines[node].stopAsUser(ctx, name);
   }
 
   running(): string[] {
-    return [...this.containers].filter(([, { isRunning }]) => isRunning).map(([name]) => name);
+    const all = NODES.flatMap((node) => [...this.engines[node].containers.values()]);
+    return all.filter(({ isRunning }) => isRunning).map(({ name }) => name);
   }
 
   /** An awake target has the lock of the file, unless it has released it. */
@@ -168,40 +163,17 @@ export class UndoCluster extends SnapshotCluster {
     return isServed || NODES.some((node) => this.hosts[node].plane.world.devices.has(volumeId));
   }
 
-  async #start(name: string): Promise<void> {
-    const container = this.containers.get(name);
-    if (container?.failure !== null) throw new AppError('internal', 'cannot start the container');
-    if (container.isRunning) return;
-    await this.on(container.node, ({ service }) => service.mount(ctx, container.volume, name));
-    Object.assign(container, { isRunning: true, startedAtMs: performance.now() });
-  }
-
-  #usersOf(node: string, volumes: readonly string[]): RunningContainer[] {
-    return [...this.containers]
-      .filter(([, one]) => one.node === node && one.isRunning && volumes.includes(one.volume))
-      .map(([name, { obstacle, startedAtMs }]) => ({ id: name, name, obstacle, startedAtMs }));
-  }
-
-  protected engineOf(node: string): StoppedContainersDeps['engine'] {
-    return {
-      runningUsers: (_ctx, volumes) => Promise.resolve(this.#usersOf(node, volumes)),
-      followersOf: () => Promise.resolve([]),
-      stopContainer: async (_ctx, name) => {
-        this.actions.push(`stop ${name}`);
-        await this.whileStopping(name);
-        await this.stop(name);
+  #createEngine(node: Node): MountingEngine {
+    const engine = new MountingEngine({
+      mount: (volume, id) => this.on(node, ({ service }) => service.mount(ctx, volume, id)),
+      unmount: (volume, id) => this.on(node, ({ service }) => service.unmount(ctx, volume, id)),
+      beforeAction: async (action) => {
+        this.actions.push(action);
+        if (action.startsWith('stop ')) await this.whileStopping(action.slice('stop '.length));
       },
-      startContainer: (_ctx, name) => {
-        this.actions.push(`start ${name}`);
-        return this.#start(name);
-      },
-      containerState: (_ctx, name) => {
-        const container = this.containers.get(name);
-        const state = container?.isRunning === true ? 'running' : 'stopped';
-        const failure = container?.failure === 'mount' ? 'mount' : null;
-        return Promise.resolve(container ? stub<ContainerState>({ state, failure }) : null);
-      },
-    };
+    });
+    this.hosts[node].engine = engine;
+    return engine;
   }
 
   #prepare(node: Node, settings: Partial<VolumeDeps>): void {
@@ -211,7 +183,7 @@ export class UndoCluster extends SnapshotCluster {
     Object.assign(world, { contents, generations, snapshots });
     world.hasWriter = (volumeId) => this.#hasWriter(volumeId);
     host.changed = { ...host.changed, ...settings };
-    host.users = (volume) => this.#usersOf(node, [volume]).map(({ name }) => name);
+    host.users = (volume) => this.engines[node].usersOf(volume);
     // A real initiator waits until the target admits it.
     const attach = access.attach.bind(access);
     access.attach = (caller, spec) => vi.waitFor(() => attach(caller, spec), POLLING);

@@ -22,6 +22,8 @@ import { LocalRequests } from '../../src/operations/local-requests.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import { Operations } from '../../src/operations/operations.js';
 import { startRunner } from '../../src/operations/runner.js';
+import { Suspensions } from '../../src/operations/suspension/suspensions.js';
+import type { LinkCalls } from '../../src/cluster/link/link.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
 import { createMemoryState } from './memory-state.js';
@@ -39,6 +41,8 @@ import type { Upkeep } from '../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import type { WaitingContainers } from '../../src/volumes/waiting/waiting-containers.js';
 import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plane.js';
+import { MemoryEngine } from './memory-engine.js';
+import { createMemoryPins } from './memory-pins.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
@@ -56,6 +60,7 @@ export interface VolumeProcess {
   readonly waiting: WaitingContainers;
   readonly work: VolumeWork;
   readonly operations: Operations;
+  readonly suspensions: Suspensions;
   /** Runs a call in this process. The promise never settles if the process dies meanwhile. */
   call<T>(operation: () => Promise<T>): Promise<T>;
   die(): void;
@@ -65,6 +70,7 @@ export interface VolumeProcess {
 /** What kinds of operations get from their process. */
 export interface ProcessParts extends ConnectedVolumes {
   readonly operations: Operations;
+  readonly suspensions: Suspensions;
 }
 
 export type Extensions = Pick<ServicePlugin, 'volumes' | 'cluster'>;
@@ -78,6 +84,12 @@ export interface VolumeHost {
   users: (volume: string) => string[];
   /** Called at each fail point that a live process reaches. The process dies there if it returns true. */
   atPoint: ((point: FailPoint) => boolean) | null;
+  /** Called at each fail point at which the process does not die. The process waits for the result. */
+  duringPoint?: (point: FailPoint) => Promise<void> | undefined;
+  /** Has the containers that operations suspend. */
+  engine: MemoryEngine;
+  /** How the runner reaches the containers of other hosts. `kinds` can set it. */
+  link?: Pick<LinkCalls, 'request'>;
   /** True: shared state is unavailable. Watches of a process that starts meanwhile get nothing until this is false. */
   stateAway: boolean;
   /** The shared state, for reads and writes of other hosts. */
@@ -153,6 +165,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     ownEvents: [],
     users: () => [],
     atPoint: null,
+    engine: new MemoryEngine(),
     pause: null,
     stateAway: false,
     memory,
@@ -197,7 +210,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
   function atFailPoint(point: FailPoint): Promise<void> | undefined {
     const life = lives.getStore();
     if (!life) return undefined;
-    if (!life.dead && host.atPoint?.(point) !== true) return undefined;
+    if (!life.dead && host.atPoint?.(point) !== true) return host.duringPoint?.(point);
     if (point.endsWith(' file rename')) life.stuckInWrite.resolve(undefined);
     life.dead = true;
     life.end();
@@ -311,14 +324,31 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const connected = connectVolumes(deps);
       const localRequests = new LocalRequests(deps.paths.view(deps.paths.operations));
       const operations = new Operations({ state, records: volumeRecords, localRequests });
+      const stopping = new AbortController();
+      closing.push(() => {
+        stopping.abort();
+        return Promise.resolve();
+      });
+      const alive = new AbortController();
+      void died.then(() => {
+        alive.abort();
+      });
+      const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
+      const suspensions = new Suspensions(
+        { ...ctx, signal: AbortSignal.any([stopping.signal, alive.signal]) },
+        {
+          engine: guarded(host.engine),
+          records: volumeRecords,
+          operations,
+          events,
+          paths: deps.paths,
+          pins: guarded(createMemoryPins(host.engine)),
+          checkMs: 10,
+        },
+      );
       if (host.kinds) {
-        const stopping = new AbortController();
-        closing.push(() => {
-          stopping.abort();
-          return Promise.resolve();
-        });
+        const kinds = host.kinds(deps, { ...connected, operations, suspensions });
         const converge = (caller: Ctx, name: string) => connected.work.lockAndConverge(caller, name);
-        const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
         const runner = {
           node: deps.node,
           state,
@@ -327,16 +357,16 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           localRequests,
           events,
           converge,
+          suspensions,
+          link: host.link ?? { request: () => Promise.reject(new Error('this host has no link')) },
           longestPauseMs: 100,
         };
-        startRunner(
-          { ...ctx, signal: stopping.signal },
-          { ...runner, kinds: host.kinds(deps, { ...connected, operations }) },
-        );
+        startRunner({ ...ctx, signal: stopping.signal }, { ...runner, kinds });
       }
       return {
         ...connected,
         operations,
+        suspensions,
         trash: deps.trash,
         call: (operation) => lives.run(life, operation),
         die() {

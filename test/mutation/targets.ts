@@ -65,6 +65,7 @@ export const TARGETS: readonly Target[] = [
     tests: ['unit/lib/sharp-drops', 'unit/services/backups/making/retention'],
   },
   { sources: ['services/projects/{retention,volume-names}.ts'], tests: ['unit/services/projects'] },
+  { sources: ['operations/suspension/{removals,suspension,suspensions}.ts'], tests: ['unit/operations'] },
   { sources: ['operations/local-requests.ts'], tests: ['unit/operations'] },
   { sources: ['dataplane/pools/file/disks/image-identity.ts'], tests: ['integration/pool-images'] },
   {

@@ -46,7 +46,8 @@ testUntrustedFields({
     node: 'id hostname address engineVersion pluginVersion pools disk unmountedPools labels certificate host facts since volumes lost name kind cause spaces',
     nodeSettings: 'labels',
     notification: 'at reason',
-    operation: 'subject child name node step activity error remark createdAt endedAt',
+    operation:
+      'subject child name node step activity error remark suspendedOn containerNotes createdAt endedAt',
     peer: 'peerUrl clientUrl member cause',
     placement: 'options',
     rotation: 'id node startedAt',
@@ -57,7 +58,7 @@ testUntrustedFields({
     teardown: 'id cluster nodes',
     volume:
       'growthFailure controller importedImage kind updated deletedAt expiresAt why since createdAt failure',
-    restore: 'labels nodes snapshot',
+    restore: 'labels snapshot',
   },
 });
 

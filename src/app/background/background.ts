@@ -10,6 +10,7 @@ import { createMountCheck } from '../../dataplane/mounts/mount-check.js';
 import type { Volumes } from '../../volumes/build.js';
 import type { ClusterState } from '../cluster-state.js';
 import type { Host, PluginProcess } from '../host.js';
+import type { Suspensions } from '../../operations/suspension/suspensions.js';
 import type { Services } from '../services.js';
 import type { Core } from '../../services/core.js';
 
@@ -21,6 +22,7 @@ export interface BackgroundParts {
   readonly volumes: Volumes;
   readonly core: Core;
   readonly services: Services;
+  readonly suspensions: Suspensions;
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
@@ -101,6 +103,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     clustering,
     disks: parts.core.disks,
     services: parts.services,
+    suspensions: parts.suspensions,
     syslog: startSyslog(ctx, { config, engine, paths }),
     seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.fileSystems, restart }),
   });

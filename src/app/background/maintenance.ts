@@ -12,6 +12,7 @@ import { findLostAddress } from './lost-address.js';
 import { openMetricsPort } from './metrics-port.js';
 import { PACE, type Pace } from './pace.js';
 import { type Metrics, type Reporter, type ReporterDeps, startReporter } from './reporter.js';
+import type { Suspensions } from '../../operations/suspension/suspensions.js';
 import type { SyslogTask } from './syslog.js';
 import { type Task, TaskResults } from './task-results.js';
 import { VolumeTasks, type VolumeTasksDeps } from './volume-tasks.js';
@@ -22,6 +23,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly hostChecks: HostChecks;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
+  readonly suspensions: Pick<Suspensions, 'problems'>;
   readonly pace?: Pace;
 }
 
@@ -194,6 +196,7 @@ function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string,
     ...(lost !== null && { address: lost }),
     ...results.problems(),
     ...deps.syslog.problems(),
+    ...deps.suspensions.problems(),
     ...deps.services.problems(),
     ...(host !== null && { clone: duplicateNodeText(host, deps.identity.node) }),
   };

@@ -84,7 +84,10 @@ function eventsCommand(eventTypes: readonly string[]): Command {
       since: optional(text('TIME'), 'Only display events since this time'),
       until: optional(text('TIME'), 'Only display events until this time'),
       type: repeated(
-        text('TYPE', always([...DOCKER_EVENT_TYPES, ...eventTypes, 'pool', 'operation', 'journal'])),
+        text(
+          'TYPE',
+          always([...DOCKER_EVENT_TYPES, ...eventTypes, 'pool', 'operation', 'suspension', 'journal']),
+        ),
         'Only display this type, such as container, volume, snapshot, project, pool or journal (lost events)',
       ),
       action: repeated(text('ACTION'), 'Only display this action, such as start, die or mount'),

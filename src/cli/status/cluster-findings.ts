@@ -70,6 +70,17 @@ function* taskFindings({ health, cluster, pools, taskNames }: Status): Generator
     // These have findings of their own.
     if (task === 'disk' || (task === 'etcd' && ownMemberFailure(cluster))) continue;
     if (!etcd.usable && (needsEtcd.has(task) || why === etcd.problem)) continue;
+    if (task === 'suspension') {
+      const todo =
+        'start, replace or remove these containers. If one no longer exists, delete the named file when you no longer need it';
+      yield wrong(
+        'containers that an operation has stopped',
+        why,
+        todo,
+        'the plugin no longer tries to start them',
+      );
+      continue;
+    }
     const todo = `fix the cause that is named above; the plugin's log shows more: ${LOG_COMMAND}`;
     const impact =
       task === 'node'

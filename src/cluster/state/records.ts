@@ -319,6 +319,10 @@ export const records = {
     progress: z.object({ doneBytes: bytes, totalBytes: bytes, activity: z.string().optional() }).nullable(),
     /** Why it has failed, or why its step is being retried; empty: no error. */
     error: z.string(),
+    /** The hosts that may have suspended containers for it. */
+    suspendedOn: z.array(z.string()).readonly().optional(),
+    /** What has happened to those containers meanwhile. At its end, the runner adds that to `remark`. */
+    containerNotes: z.array(z.string()).readonly().optional(),
     /** What the user should know about its result; empty: nothing. */
     remark: z.string(),
     /** RFC 3339. */

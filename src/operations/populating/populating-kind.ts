@@ -76,8 +76,6 @@ export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<
 
 /** The checkpoint of such an operation, and so also its result. */
 const checkpointShape = z.object({
-  /** The hosts that may have stopped containers. */
-  nodes: z.array(z.string()).default([]),
   /** The snapshot with the former data of an existing volume. */
   snapshot: z.string().optional(),
 });
@@ -159,13 +157,7 @@ class PopulatingSteps<Source> {
     }
     await this.#requireStoredHere(ctx, operation);
     await this.#definition.check?.(ctx, operation);
-    await users.takeVolumes(ctx, operation, {
-      restart: target.restart,
-      async beforeStop(node) {
-        const { nodes } = operation.checkpoint();
-        if (!nodes.includes(node)) await operation.saveCheckpoint(ctx, { nodes: [...nodes, node] });
-      },
-    });
+    await users.takeVolumes(ctx, operation, { restart: target.restart });
   }
 
   async prepare(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
@@ -186,21 +178,18 @@ class PopulatingSteps<Source> {
   }
 
   async finish(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
-    const { nodes, snapshot } = operation.checkpoint();
+    const { snapshot } = operation.checkpoint();
     const kept = `the replaced data is kept as ${operation.parameters.volume}@${snapshot ?? ''}`;
     await this.#deps.populator.complete(ctx, this.#populationOf(operation));
     if (snapshot !== undefined) await operation.remark(ctx, kept);
     await this.#definition.finish?.(ctx, operation);
-    const problems = await this.#deps.users.start(ctx, operation.id, nodes);
+    const problems = await operation.containers.resume(ctx);
     if (problems.length > 0)
       throw new AppError('conflict', `the files are complete, and ${kept}. But ${problems.join('. Also, ')}`);
   }
 
   async undo(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void> {
-    const { populator, users } = this.#deps;
-    await populator.abandon(ctx, this.#populationOf(operation));
-    const problems = await users.start(ctx, operation.id, operation.checkpoint().nodes);
-    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
+    await this.#deps.populator.abandon(ctx, this.#populationOf(operation));
   }
 
   /** The volume may have moved while the operation was queued. */

@@ -33,7 +33,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const { cache, config, duplicate, events, jobs, link, node, operations, paths, pools, records, state } =
       core;
     const { extensions, notifications, populator } = core;
-    const { privateSnapshots, snapshots, users } = apiOf(snapshotsPlugin);
+    const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
     const repositories = createRepositories(state, cache);
     const allowed = openAllowedRepositories(ctx, core, repositories);
     const { restic, setup } = buildRestic(ctx, {
@@ -89,7 +89,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       notifications,
       snapshots,
       privateSnapshots,
-      users,
       projects: apiOf(projectsPlugin).projects,
       maxHoldMs: settingOf(config, maxHoldSetting),
     });
@@ -106,7 +105,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       engine: core.engine,
       jobs,
       populator,
-      users,
+      users: core.users,
       restic,
       repositories,
       reports,

@@ -2,8 +2,9 @@
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { SavedContainer } from '../projects/manifest.js';
-import { createContainers, createNetworks } from '../projects/replacement.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
+import { createContainers } from '../projects/replacement.js';
+import { createNetworks } from '../../docker/creation.js';
 import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
 import type { Bundle } from '../projects/sending/bundle.js';
 import { syncCopies } from '../projects/sending/routes.js';

@@ -1,8 +1,10 @@
 /** What imports need from the rest of the plugin. */
+import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import type { Operations } from '../../operations/operations.js';
 import type { Populator } from '../../operations/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import type { Directories } from './directories.js';
 
 /** The parts that all files of this folder use. */
@@ -13,6 +15,7 @@ export interface ImportDeps extends Pick<
   readonly engine: DockerClient;
   readonly populator: Populator;
   readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
+  readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;
 }

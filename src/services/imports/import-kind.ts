@@ -9,8 +9,8 @@
  * - The name is never free, so Docker never creates an empty volume for it.
  * - Without its directory, no container can start with the local volume. The last comparison comes after that, so no write is lost.
  * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it was.
- * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. No prune takes it while a job reads it.
- * - If somebody has removed the original meanwhile, a failure keeps the copy.
+ * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. It is pinned until it is replaced.
+ * - If somebody has removed the original all the same, a failure keeps the copy. No container starts on it unless it was compared.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -26,9 +26,15 @@ import type { ImportDeps } from './deps.js';
 import type { Copying, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
-import { finalErrorOf, findUsers, ImportUsers } from './users.js';
+import { finalErrorOf, findUsers, ImportUsers, localNames } from './users.js';
 
 const IMPORT = 'import';
+
+const HALFWAY =
+  'its import has not finished, so its files may be in a volume NAME-original: see "docker volume ls"';
+const UNVERIFIED = 'the original of its data was removed during an import, and the copy was not compared';
+/** Leaves room for a suffix in the name of a volume. */
+const LONGEST_PREFIX = 200;
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
@@ -40,6 +46,8 @@ const checkpointShape = z.object({
    * gone.
    */
   phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
+  /** The copies are equal to their originals, and no container is known to have run since. */
+  isCompared: z.boolean().default(false),
   /** What the user must check after the import. */
   warnings: z.array(z.string()).default([]),
 });
@@ -89,10 +97,14 @@ class Import {
     this.#sources = operation.parameters.sources;
     this.#directories = deps.directoriesOf(operation.id);
     this.#originals = new Originals(deps, operation.id);
-    this.#users = new ImportUsers(deps, operation.parameters, operation.id);
+    this.#users = new ImportUsers(deps, operation.parameters, operation.containers);
   }
 
   async measure(ctx: Ctx): Promise<void> {
+    await this.#operation.containers.pin(ctx, {
+      images: [],
+      volumes: localNames(this.#operation.parameters),
+    });
     // This comes first, because the host may restart during the long measurement.
     if (this.#operation.checkpoint().identities.length === 0) await this.#identify(ctx);
     const given = this.#operation.parameters.options['size'];
@@ -127,31 +139,31 @@ class Import {
   }
 
   async compare(ctx: Ctx): Promise<void> {
-    const hasWriters = (await findUsers(ctx, this.#deps, this.#operation.parameters)).some(
-      ({ wasRunning }) => wasRunning,
-    );
-    await this.#users.stop(ctx);
+    const hasWriters = await this.#suspendUsers(ctx);
     for (const source of this.#sources) {
       if (hasWriters) await this.#copy(ctx, source, source.directory, 'times');
       await this.#compareAndRecopy(ctx, source, source.directory);
     }
+    await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async setAside(ctx: Ctx): Promise<void> {
     const locals = this.#sources.filter(({ local }) => local !== undefined);
-    await this.#users.stop(ctx);
+    await this.#suspendUsers(ctx, HALFWAY);
     for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
     await this.#operation.saveCheckpoint(ctx, { phase: 'renaming' });
     for (const source of locals) await this.#originals.setAside(ctx, this.#originalOf(source));
     // A container that has started just before the rename still has the directory.
-    await this.#users.stop(ctx);
+    await this.#suspendUsers(ctx);
     for (const source of locals) await this.#catchUp(ctx, source);
+    await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async replace(ctx: Ctx): Promise<void> {
     const { populator } = this.#deps;
     await this.#operation.saveCheckpoint(ctx, { phase: 'replacing' });
     await this.#users.remove(ctx);
+    await this.#operation.containers.unpin(ctx, localNames(this.#operation.parameters));
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
     const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
     // Otherwise a power failure could bring the local volume back, and it would hide the new one.
@@ -167,17 +179,20 @@ class Import {
       results.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
     }
     const namesakes = (await this.#originals.namesakes(ctx)).map(
-      ({ name }) => `the local volume ${name} has what containers wrote while the plugin was down`,
+      ({ Name }) => `the local volume ${Name} has what containers wrote while the plugin was down`,
     );
     await this.#operation.remark(
       ctx,
       [...results, ...namesakes, ...this.#operation.checkpoint().warnings].join('; '),
     );
-    await this.#users.createAndStart(ctx);
+    const problems = await this.#operation.containers.resume(ctx);
+    if (problems.length > 0)
+      throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);
   }
 
   async undo(ctx: Ctx): Promise<void> {
-    const { phase } = this.#operation.checkpoint();
+    const { containers, parameters } = this.#operation;
+    const { isCompared, phase } = this.#operation.checkpoint();
     if (phase === 'replacing') return;
     const orphans: string[] = [];
     const notBack: unknown[] = [];
@@ -187,17 +202,60 @@ class Import {
       if (isBack === undefined) continue;
       if (!isBack) orphans.push(source.name);
       // The copies go before the containers start: on a full disk, nothing works before that.
-      const ending = this.#deps.populator[isBack ? 'abandon' : 'complete'](ctx, this.#populationOf(source));
+      const ending = isBack
+        ? this.#deps.populator.abandon(ctx, this.#populationOf(source))
+        : this.#keepCopy(ctx, source);
       await ending.catch((reason: unknown) => notFreed.push(reason));
     }
     // The containers need their originals, and nobody else would start them later.
     if (notBack.length > 0) throw AppError.from(notBack[0]);
-    const problems = [...notFreed];
-    await this.#users.resume(ctx).catch((reason: unknown) => problems.push(reason));
+    await containers.unpin(ctx, localNames(parameters));
+    const isSafe = isCompared || orphans.length === 0;
+    const problems = await (isSafe ? containers.resume(ctx) : containers.settle(ctx));
     const busy = notFreed.find(mayAbandonLater);
     if (busy !== undefined) throw AppError.from(busy);
-    const remarks = problems.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
-    await this.#operation.remark(ctx, [...describeOrphans(orphans), ...remarks].join('; '));
+    const remarks = notFreed.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
+    const kept = isCompared
+      ? describeOrphans(orphans)
+      : orphans.map((name) => this.#describeUnverified(name));
+    await this.#operation.remark(ctx, [...kept, ...problems, ...remarks].join('; '));
+  }
+
+  /** Returns true if a container ran. */
+  async #suspendUsers(ctx: Ctx, danger?: string): Promise<boolean> {
+    const users = await findUsers(ctx, this.#deps, this.#operation.parameters);
+    const hasWriters = users.some(({ wasRunning }) => wasRunning);
+    if (hasWriters && this.#operation.checkpoint().isCompared)
+      await this.#operation.saveCheckpoint(ctx, { isCompared: false });
+    await this.#users.suspend(ctx, users, danger);
+    return hasWriters;
+  }
+
+  /**
+   * Keeps the copy of an original that is gone. One that was not compared may be torn. It loses its name, because
+   * a restart policy or `compose up` would start the application on it.
+   */
+  async #keepCopy(ctx: Ctx, source: Source): Promise<void> {
+    const { populator, records, renameVolume } = this.#deps;
+    const { containers, id, volumes } = this.#operation;
+    const { isCompared } = this.#operation.checkpoint();
+    if (!isCompared) await containers.suspend(ctx, [], { danger: UNVERIFIED });
+    await populator.complete(ctx, this.#populationOf(source));
+    const copy = volumes.find(({ name }) => name === source.name);
+    if (isCompared || copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
+    await records.unreserve(ctx, copy.name, id);
+    await renameVolume(ctx, copy, this.#unverifiedNameOf(copy.name));
+  }
+
+  #unverifiedNameOf(name: string): string {
+    return `${name.slice(0, LONGEST_PREFIX)}-unverified-${this.#operation.id}`;
+  }
+
+  #describeUnverified(name: string): string {
+    return (
+      `the original of ${name} was removed before its copy was compared. The copy may lack changes or be torn, ` +
+      `so it is now the volume ${this.#unverifiedNameOf(name)}: check its files, or restore a backup`
+    );
   }
 
   /** Returns false if the original is gone. */

@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { placementOptions } from '../../lib/placement.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
-import { HASH_LABEL } from '../projects/saved-container.js';
+import { HASH_LABEL } from '../../docker/saved-container.js';
 import { directoryOptions } from '../../config/volume-options/options.js';
 import type { Volume } from '../../docker/shapes.js';
 import type { DirectoryUsage } from './directories.js';

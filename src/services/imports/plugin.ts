@@ -2,10 +2,8 @@ import type { ServicePlugin } from '../service.js';
 import { importRoutes } from './admin-routes.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';
-import { IMPORTS_DIRECTORY } from './users.js';
 
 export const plugin: ServicePlugin<null> = {
-  files: [IMPORTS_DIRECTORY],
   start(ctx, core) {
     const imports = new Imports({
       node: core.node,
@@ -17,6 +15,7 @@ export const plugin: ServicePlugin<null> = {
       populator: core.populator,
       pools: core.pools,
       trash: core.trash,
+      renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
       directoriesOf: (operation) => new JobDirectories(core.jobs, operation),
     });
     return {

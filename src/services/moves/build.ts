@@ -1,7 +1,6 @@
 /** Puts the parts of moves together. */
 import type { Ctx } from '../../context.js';
 import type { OperationKind } from '../../operations/operation.js';
-import { VolumeUsers } from '../../operations/volume-users.js';
 import { beginMove } from './begin.js';
 import { Departures } from './departures.js';
 import type { MoveDeps } from './deps.js';
@@ -24,6 +23,6 @@ export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
   remains.follow(life);
   servePasses(life, deps, remains);
   serveFlushes(life, deps);
-  const moving = { ...deps, users: new VolumeUsers(deps), departures: new Departures(deps) };
+  const moving = { ...deps, departures: new Departures(deps) };
   return { begin: (ctx, request) => beginMove(ctx, moving, request), kind: moveKind(moving), remains };
 }

@@ -2,7 +2,7 @@
 import type { OwnEvents } from '../../docker/own-events.js';
 import type { Link } from '../../cluster/link/link.js';
 import type { Operations } from '../../operations/operations.js';
-import type { VolumeUsersDeps } from '../../operations/volume-users.js';
+import type { VolumeUsers } from '../../operations/volume-users.js';
 import type { VolumeWork } from '../../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
@@ -26,9 +26,9 @@ type OfVolumes =
   | 'targetAddress'
   | 'targetPorts';
 
-export interface MoveDeps
-  extends Pick<VolumeDeps, OfVolumes>, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
+export interface MoveDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly link: Link;
+  readonly users: VolumeUsers;
   readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
   readonly snapshotChanges: SnapshotChanges;

@@ -6,14 +6,12 @@
  * INVARIANTS
  * - Until the switch, a failure or a cancellation leaves the volume as it was.
  * - If the new host cannot accept the data, the old one takes the volume back (remains.ts).
- * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
  */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { OperationKind, Retry, RunningOperation } from '../../operations/operation.js';
-import type { VolumeUsers } from '../../operations/volume-users.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import {
   isInCutover,
@@ -31,7 +29,6 @@ import { settleRoute } from './remains.js';
 
 /** What the steps of a move work with. */
 export interface MoveKindDeps extends MoveDeps {
-  readonly users: VolumeUsers;
   readonly departures: Departures;
 }
 
@@ -51,12 +48,7 @@ export const moveShape = z.object({
 /** What `moveShape` describes. */
 export type MoveParameters = z.infer<typeof moveShape>;
 
-const checkpointShape = z.object({
-  /** The hosts that may have stopped containers. */
-  nodes: z.array(z.string()).default([]),
-});
-type Checkpoint = z.infer<typeof checkpointShape>;
-export type Move = RunningOperation<MoveParameters, Checkpoint>;
+export type Move = RunningOperation<MoveParameters>;
 
 /** Other hosts clean up by themselves if they do not answer in this time. */
 const CLEAN_UP_MS = 60_000;
@@ -67,12 +59,11 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
-export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters, Checkpoint> {
+export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
   return {
     name: MOVE,
     isForAnyHost: true,
     parameters: moveShape,
-    checkpoint: checkpointShape,
     queuesWhenBusy: true,
     steps: [
       {
@@ -111,7 +102,7 @@ function firstPassTimeoutMs({ failoverAfterMs }: MoveDeps): number {
 }
 
 /** A pass never succeeds if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
-function retryPass(forMs: number): Retry<MoveParameters, Checkpoint> {
+function retryPass(forMs: number): Retry<MoveParameters> {
   return {
     forMs,
     mayGiveUp: (error) => error instanceof PassError,
@@ -121,7 +112,7 @@ function retryPass(forMs: number): Retry<MoveParameters, Checkpoint> {
 }
 
 /** No container can use the volume before the cutover. So the move gives up if the old host can take it back. */
-function retryCutover(deps: MoveDeps): Retry<MoveParameters, Checkpoint> {
+function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
   return {
     forMs: deps.failoverAfterMs,
     mayGiveUp: (error, { parameters }) =>
@@ -169,18 +160,14 @@ async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<voi
   await users.takeVolumes(ctx, move, {
     restart: move.parameters.restart,
     offersRestart: move.parent?.step === undefined,
-    async beforeStop(node) {
-      const { nodes } = move.checkpoint();
-      if (!nodes.includes(node)) await move.saveCheckpoint(ctx, { nodes: [...nodes, node] });
-    },
   });
 }
 
 async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { events, records, users } = deps;
+  const { events, records } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
-  const problems = await users.start(ctx, move.id, move.checkpoint().nodes);
+  const problems = await move.containers.resume(ctx);
   const oldHost = records.nodeName(from.node);
   const moved = `volume ${name} is in ${describePlace(deps, to)} now`;
   const isClean = await settleOn(ctx, deps, from, move);
@@ -218,7 +205,7 @@ async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<v
 }
 
 async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, records, users } = deps;
+  const { departures, records } = deps;
   const key = volumeOf(move);
   departures.forget(move.id);
   const volume = await records.fetchRecord(ctx, key.name);
@@ -230,7 +217,7 @@ async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   });
   // Without the hold, the old host takes the volume back. The containers need it.
   if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
-  const problems = await users.start(ctx, move.id, move.checkpoint().nodes);
+  const problems = await move.containers.resume(ctx);
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
   await settleOn(ctx, deps, move.parameters.to, move);
 }

@@ -1,7 +1,7 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
 import { labelsOf } from '../../docker/container-labels.js';
-import type { Configuration, Deployment, SavedContainer, SavedFile, Service } from './manifest.js';
-import { HASH_LABEL } from './saved-container.js';
+import type { Configuration, Deployment, SavedFile, Service } from './manifest.js';
+import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
 
 /** Returns the services whose containers were created from other files or variables. None if that is unknown. */
 export function servicesNotDescribed(

@@ -4,8 +4,8 @@
  */
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
-import type { ProjectObjects, SavedContainer } from './manifest.js';
-import { dependenciesOf } from './saved-container.js';
+import type { ProjectObjects } from './manifest.js';
+import { dependenciesOf, type SavedContainer } from '../../docker/saved-container.js';
 
 /** Compose stops them as it calls the provider, which may then wait for an earlier operation. */
 const JUST_STOPPED_MS = 60_000;

@@ -12,10 +12,10 @@ import {
   imagesOf,
   type Manifest,
   type ProjectObjects,
-  type SavedContainer,
   type SavedVolume,
   volumesWithSnapshot,
 } from './manifest.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
 import { savedImageOf } from './observation.js';
 
 /** What a new project snapshot consists of. */

@@ -1,21 +1,13 @@
 /** Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own tags back. */
 import type { Ctx } from '../../context.js';
-import { type Image, imageShape } from '../../docker/shapes.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
-import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
-import { changeShared } from '../../docker/shared-objects.js';
+import { type Deployment, imagesOf, type Manifest } from './manifest.js';
+import type { SavedImage } from '../../docker/saved-container.js';
+import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
 type EngineDeps = Pick<ProjectDeps, 'engine'>;
-
-/** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
-export type IsTagKept = (tagged: Image, wanting: Image) => boolean;
-
-/** The engine, and which images keep their tags. By default, none does. */
-export interface TaggingDeps extends EngineDeps {
-  readonly isTagKept?: IsTagKept;
-}
 
 /** The images of snapshots. */
 const KEPT = 'openebs-kept';
@@ -119,28 +111,4 @@ export async function restoreReferences(
   const byReference = new Map(imagesOf(manifest).map((image) => [image.reference, image]));
   for (const image of byReference.values())
     if (await deps.engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
-}
-
-/**
- * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
- * another image keeps the tag.
- */
-export function restoreReference(
-  ctx: Ctx,
-  deps: TaggingDeps,
-  { id, reference }: SavedImage,
-): Promise<string> {
-  const { engine, isTagKept } = deps;
-  return changeShared(ctx, engine, `tag ${reference}`, async () => {
-    const current = await engine.inspect(ctx, 'images', reference);
-    if (current?.Id === id) return reference;
-    if (reference.includes('@')) return id;
-    if (current && isTagKept) {
-      // An image that is gone counts as older than any other.
-      const wanting = (await engine.inspect(ctx, 'images', id)) ?? imageShape.parse({});
-      if (isTagKept(current, wanting)) return id;
-    }
-    await engine.tag(ctx, id, reference);
-    return reference;
-  });
 }

@@ -1,6 +1,13 @@
 /** What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into shared state or a log. */
 import { z } from 'zod';
-import { containerSpecShape, networkSpecShape, volumeSpecShape } from '../../docker/shapes.js';
+import {
+  type SavedContainer,
+  savedContainerShape,
+  type SavedImage,
+  savedImageShape,
+  savedNetworkShape,
+} from '../../docker/saved-container.js';
+import { volumeSpecShape } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
 
@@ -49,40 +56,10 @@ export const configurationShape = z.object({
 /** The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them. */
 export type Configuration = z.infer<typeof configurationShape>;
 
-const image = z.object({
-  reference: z.string(),
-  id: z.string(),
-  /** What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry is known to have it. */
-  digest: z.string().optional(),
-});
-/** An image, with the reference by which a project uses it. */
-export type SavedImage = z.infer<typeof image>;
-
 /** Checks a `Deployment`. */
-export const deploymentShape = configurationShape.extend({ images: z.array(image) });
+export const deploymentShape = configurationShape.extend({ images: z.array(savedImageShape) });
 /** A configuration, with the images that its references meant at that time. */
 export type Deployment = z.infer<typeof deploymentShape>;
-
-const container = z.object({
-  id: z.string(),
-  name: z.string(),
-  service: z.string(),
-  image,
-  wasRunning: z.boolean(),
-  /** The body of a request that creates it again. */
-  spec: containerSpecShape,
-  /** The files at the `copiedPaths` of its service, each as a tar archive. */
-  copiedFiles: z.array(z.object({ path: z.string(), base64: z.string() })),
-});
-/** Checks a `SavedContainer`. */
-export const savedContainerShape = container;
-/** A container of a project. */
-export type SavedContainer = z.infer<typeof container>;
-
-/** Checks a `SavedNetwork`. */
-export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: networkSpecShape });
-/** A network to which containers of a project are connected. */
-export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 
 const volume = z.object({
   name: z.string(),
@@ -112,7 +89,7 @@ export const manifestShape = z.object({
   /** Users see only complete ones. The others tell the next process what to clean up. */
   state: z.enum(['draft', 'complete', 'removing']),
   /** Each comes after those that it depends on. */
-  containers: z.array(container),
+  containers: z.array(savedContainerShape),
   networks: z.array(savedNetworkShape),
   volumes: z.array(volume),
   /**

@@ -10,15 +10,13 @@ import {
   PROJECT_LABEL,
 } from '../../docker/container-labels.js';
 import type { ProjectDeps } from './deps.js';
-import type {
-  Configuration,
-  Deployment,
-  ProjectObjects,
-  SavedImage,
-  SavedNetwork,
-  SavedVolume,
-} from './manifest.js';
-import { inDependencyOrder, saveContainer } from './saved-container.js';
+import type { Configuration, Deployment, ProjectObjects, SavedVolume } from './manifest.js';
+import {
+  inDependencyOrder,
+  observeNetwork,
+  saveContainer,
+  type SavedImage,
+} from '../../docker/saved-container.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'records'>;
 
@@ -122,19 +120,6 @@ export async function ownLabelsOf(
     ([name, value]) => inherited[name] !== value,
   );
   return Object.fromEntries(own);
-}
-
-/** Observes the network with this name or ID. The list is empty if there is none. */
-export async function observeNetwork(
-  ctx: Ctx,
-  { engine }: Pick<Deps, 'engine'>,
-  key: string,
-): Promise<SavedNetwork[]> {
-  const inspected = await engine.inspect(ctx, 'networks', key);
-  if (inspected === null) return [];
-  const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;
-  const spec = { Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options };
-  return [{ id: Id, name: Name, spec }];
 }
 
 async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: boolean): Promise<SavedVolume[]> {

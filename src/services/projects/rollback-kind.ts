@@ -16,7 +16,7 @@ import {
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
-import { startAgain, startContainers, stopContainers, switchRestartPolicies } from './lifecycle.js';
+import { objectsOf } from '../../operations/suspension/pins.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
@@ -113,12 +113,12 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       step('stopping the containers', (ctx, rollback, operation) => stop(ctx, deps, rollback, operation)),
       step(SWITCH, (ctx, rollback, operation) => awaitSwitch(ctx, deps, rollback, operation)),
       { ...files, isPointOfNoReturn: true },
-      step('restoring the containers', async (ctx, rollback) => {
-        await restoreVolumeNames(ctx, deps, rollback).catch(askToRepeat);
-        await replaceContainers(ctx, deps, rollback).catch(askToRepeat);
-      }),
-      step('starting the containers', async (ctx, { kept, target }) => {
-        await startContainers(ctx, deps.engine, target.containers).catch(askToRepeat);
+      step('restoring the containers', (ctx, rollback, operation) =>
+        restoreContainers(ctx, deps, rollback, operation).catch(askToRepeat),
+      ),
+      step('starting the containers', async (ctx, { kept, target }, operation) => {
+        const problems = await operation.containers.resume(ctx);
+        if (problems.length > 0) askToRepeat(new AppError('conflict', problems.join('. Also, ')));
         noteEvent(deps, 'rollback', target, { keptAs: kept.name });
       }),
       step(FILES_CHECK, (ctx, rollback, operation) => checkFiles(ctx, deps, rollback, operation)),
@@ -161,6 +161,8 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
   const { target, kept } = rollback;
   const { project } = target;
   await keepImages(ctx, deps, kept);
+  // No container uses the older images yet, and `prune --all` ignores their tags.
+  await operation.containers.pin(ctx, objectsOf(target.containers));
   const { replaced } = volumesOf(rollback);
   await operation.children.begin(ctx, VOLUMES, async (parent) => {
     if (await haveSnapshots(ctx, deps, kept, replaced)) return null;
@@ -210,14 +212,29 @@ async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): 
 }
 
 async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
-  const { kept } = rollback;
+  const { kept, target } = rollback;
   await rejectNewContainers(ctx, deps, kept);
   const unchanged = unchangedContainers(rollback);
   const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
-  await switchRestartPolicies(ctx, deps.engine, replaced, 'off');
-  await stopContainers(ctx, deps.engine, kept.containers);
+  await operation.containers.suspend(ctx, kept.containers, {
+    withoutRestart: replaced,
+    danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs project rollback ${target.project} ${target.name}"`,
+  });
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
   await snapshotVolumes(ctx, deps, operation.children, { draft: kept, volumes: volumesOf(rollback).added });
+}
+
+async function restoreContainers(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: Rollback,
+  operation: Running,
+): Promise<void> {
+  await restoreVolumeNames(ctx, deps, rollback);
+  const replace = () => replaceContainers(ctx, deps, rollback);
+  // A prune can take what the first attempt has just created.
+  const successors = await replace().catch(replace);
+  await operation.containers.replace(ctx, successors, rollback.target.networks);
 }
 
 /** The copy can take hours, and the later steps know only the containers from before it. */
@@ -272,8 +289,8 @@ async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<vo
       );
       return;
     }
-    await switchRestartPolicies(ctx, deps.engine, kept.containers, 'on');
-    await startAgain(ctx, deps.engine, kept.containers);
+    const problems = await operation.containers.resume(ctx);
+    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
   } finally {
     await settleUnfinished(ctx, deps, project);
   }

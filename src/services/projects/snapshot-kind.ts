@@ -6,8 +6,8 @@ import { sleep } from '../../lib/sleep.js';
 import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages, recordDeployment } from './kept-images.js';
-import { startAgain, stillStopped, stopContainers } from './lifecycle.js';
-import type { Manifest, SavedContainer } from './manifest.js';
+import type { Manifest } from './manifest.js';
+import { isRunning, type SavedContainer } from '../../docker/saved-container.js';
 import { completeSnapshot, settleUnfinished } from './removal.js';
 import { removeOldUpdates } from './retention.js';
 import { snapshotVolumes } from './volume-operations.js';
@@ -58,8 +58,10 @@ export function projectSnapshotKind(
     parameters: parametersShape,
     steps: [
       step('keeping the images', async (ctx, draft, operation) => {
+        // First, because Compose may have stopped some of them already.
+        const stopped = stoppedBy(operation, draft);
+        if (stopped.length > 0) await operation.containers.suspend(ctx, stopped);
         await keepImages(ctx, deps, draft);
-        await stopContainers(ctx, deps.engine, stoppedBy(operation, draft));
       }),
       step('taking the snapshot of the volumes', (ctx, draft, operation) => {
         const volumes = draft.volumes.filter(({ id }) => id !== null);
@@ -70,9 +72,12 @@ export function projectSnapshotKind(
         });
       }),
       { ...saving, isPointOfNoReturn: true },
-      step(HANDOVER, (ctx, manifest, operation) =>
-        handOver(ctx, deps, stoppedBy(operation, manifest), () => isAwaited(operation.id)),
-      ),
+      step(HANDOVER, async (ctx, manifest, operation) => {
+        await awaitCompose(ctx, deps, stoppedBy(operation, manifest), () => isAwaited(operation.id));
+        const problems = await operation.containers.resume(ctx);
+        if (problems.length > 0)
+          throw new AppError('conflict', `the snapshot is complete. But ${problems.join('. Also, ')}`);
+      }),
     ],
     awaitsChildrenItself: true,
     undo: (ctx, operation) => undo(ctx, deps, operation),
@@ -96,24 +101,28 @@ async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Run
 }
 
 /** Compose can fail, and Ctrl-C kills it together with its provider. Only the plugin can then start the containers again. */
-async function handOver(
+async function awaitCompose(
   ctx: Ctx,
   { engine }: ProjectDeps,
   stopped: readonly SavedContainer[],
   isAwaited: () => boolean,
 ): Promise<void> {
   const end = performance.now() + HANDOVER_MS;
-  while ((await stillStopped(ctx, engine, stopped)).length > 0 && performance.now() < end && !isAwaited())
-    await sleep(HANDOVER_POLL_MS, ctx.signal);
-  await startAgain(ctx, engine, stopped);
+  const waitsForCompose = async ({ id, wasRunning }: SavedContainer) => {
+    const inspected = await engine.inspect(ctx, 'containers', id);
+    return wasRunning && inspected !== null && !isRunning(inspected);
+  };
+  for (const container of stopped)
+    while ((await waitsForCompose(container)) && performance.now() < end && !isAwaited())
+      await sleep(HANDOVER_POLL_MS, ctx.signal);
 }
 
 async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
-  const { project, snapshot } = operation.parameters;
-  const draft = await deps.files.find(project, snapshot);
+  const { project } = operation.parameters;
   try {
     // First, because cleaning up waits for other hosts.
-    if (draft) await startAgain(ctx, deps.engine, stoppedBy(operation, draft));
+    const problems = await operation.containers.resume(ctx);
+    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
   } finally {
     await operation.children.awaitEnd(ctx);
     await settleUnfinished(ctx, deps, project);

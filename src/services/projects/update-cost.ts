@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { few } from '../../lib/text.js';
 import type { ProjectDeps } from './deps.js';
-import type { SavedContainer } from './manifest.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
 
 const FREE: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 0 };
 

@@ -1,4 +1,3 @@
-import type { VolumeUsers } from '../../operations/volume-users.js';
 import type { ServicePlugin } from '../service.js';
 import { snapshotRoutes } from './admin-routes.js';
 import { buildSnapshots } from './build.js';
@@ -15,7 +14,6 @@ export interface SnapshotsApi {
   readonly privateSnapshots: PrivateSnapshots;
   readonly rollbacks: Rollbacks;
   readonly summaries: Summaries;
-  readonly users: VolumeUsers;
 }
 
 export const plugin: ServicePlugin<SnapshotsApi> = {
@@ -24,9 +22,9 @@ export const plugin: ServicePlugin<SnapshotsApi> = {
   start(ctx, core) {
     const { kind, privateSnapshots, service: snapshots, summaries } = buildSnapshots(ctx, core);
     const undo = startUndo(ctx, { ...core, replicas: core.rollbackReplicas, snapshots });
-    const { rollbacks, users } = undo;
+    const { rollbacks } = undo;
     return {
-      api: { snapshots, privateSnapshots, rollbacks, summaries, users },
+      api: { snapshots, privateSnapshots, rollbacks, summaries },
       kinds: [kind, ...undo.kinds],
       routes: snapshotRoutes({ ctx, operations: core.operations, snapshots, rollbacks }),
       schedules: [undo.schedules],

@@ -4,7 +4,6 @@
  * INVARIANTS
  * - All that is slow or likely to fail comes first, while containers still run and the operation can be canceled.
  * - Once a volume has other data, the operation waits for hosts and for space instead of leaving the others behind.
- * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
@@ -47,8 +46,6 @@ const parametersShape = replicaRollbackShape.omit({ operation: true, volume: tru
 type Parameters = z.infer<typeof parametersShape>;
 
 const checkpointShape = z.object({
-  /** The hosts that may have stopped containers. */
-  nodes: z.array(z.string()).default([]),
   /** Names of the volumes that have the data of the snapshot. */
   replaced: z.array(z.string()).default([]),
   /** Those of them whose snapshot has become their data. */
@@ -156,11 +153,6 @@ async function takeVolumes(ctx: Ctx, { users }: RollbackDeps, rollback: Rollback
   await users.takeVolumes(ctx, rollback, {
     restart: rollback.parameters.restart,
     offersRestart: rollback.parent?.step === undefined,
-    async beforeStop(node) {
-      const checkpoint = rollback.checkpoint();
-      if (checkpoint.nodes.includes(node)) return;
-      await rollback.saveCheckpoint(ctx, { nodes: [...checkpoint.nodes, node] });
-    },
   });
 }
 
@@ -197,24 +189,24 @@ function explainHalfway(rollback: Rollback, cause: AppError): AppError {
 }
 
 async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
-  const { id, volumes, parameters } = rollback;
+  const { volumes, parameters } = rollback;
   const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
-  const { exchanged, nodes } = rollback.checkpoint();
+  const { exchanged } = rollback.checkpoint();
   const consumed = exchanged.length === 0 ? '' : `. ${describeExchange(exchanged, parameters.snapshot)}`;
   await rollback.remark(ctx, `the replaced data is kept as ${kept}${consumed}`);
   await endExclusiveHold(ctx, deps, rollback);
-  const problems = await deps.users.start(ctx, id, nodes);
+  const problems = await rollback.containers.resume(ctx);
   if (problems.length === 0) return;
   const text = `the data is rolled back, and the replaced data is kept as ${kept}. But ${problems.join('. Also, ')}`;
   throw new AppError('conflict', text);
 }
 
 async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
-  const { nodes, replaced } = rollback.checkpoint();
+  const { replaced } = rollback.checkpoint();
   const left = rollback.volumes.filter(({ name }) => !replaced.includes(name));
   if (left.length === 0) return;
   await endExclusiveHold(ctx, deps, rollback);
-  const problems = await deps.users.start(ctx, rollback.id, nodes);
+  const problems = await rollback.containers.resume(ctx);
   if (problems.length > 0) await rollback.remark(ctx, problems.join('. Also, '));
   // A host that does not answer discards the data when it sees that the reservation has ended.
   await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));

@@ -6,7 +6,7 @@ import {
   parseInspection,
   parseList,
 } from '../../../src/docker/shapes.js';
-import { saveContainer } from '../../../src/services/projects/saved-container.js';
+import { saveContainer } from '../../../src/docker/saved-container.js';
 
 const collections = ['containers', 'images', 'networks', 'plugins', 'volumes'] as const;
 

@@ -106,7 +106,8 @@ export class BackupService {
   async resultOf(ctx: Ctx, id: string): Promise<BackupResult> {
     const backup = await this.#deps.operations.get(ctx, id);
     const { backups, notes } = checkpointOf(this.#kind, backup);
-    return { repository: backupParameters.parse(backup.parameters).repository, backups, notes };
+    const { repository } = backupParameters.parse(backup.parameters);
+    return { repository, backups, notes: [...notes, ...(backup.containerNotes ?? [])] };
   }
 
   /**

@@ -1,7 +1,6 @@
 /** What the files that make backups work with. */
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
-import type { VolumeUsers } from '../../../operations/volume-users.js';
 import type { ProjectRequests } from '../../projects/project-requests.js';
 import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
@@ -32,7 +31,6 @@ export interface MakingDeps extends Pick<
   readonly notifications: Pick<Notifications, 'list'>;
   readonly snapshots: Pick<SnapshotService, 'estimate'>;
   readonly privateSnapshots: PrivateSnapshots;
-  readonly users: Pick<VolumeUsers, 'stop' | 'start'>;
   readonly engine: DockerClient;
   readonly projects: Pick<ProjectRequests, 'describe'>;
   readonly hostFiles: Pick<HostFiles, 'describeDirectory' | 'readRegularFile'>;

@@ -5,6 +5,7 @@ import { AppError } from '../../../errors.js';
 import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { OperationContainers } from '../../../operations/suspension/operation-containers.js';
 import type { MakingDeps } from './deps.js';
 import { type LabeledCommand, type Phase, type BackupLabels, backupLabelsOf } from './labels.js';
 
@@ -79,14 +80,14 @@ export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRe
 export async function prepareContainers(
   ctx: Ctx,
   deps: MakingDeps,
-  operation: string,
+  containers: OperationContainers,
   hosts: readonly UsingHost[],
 ): Promise<Omit<Prepared, 'stop'>> {
   const prepared: (Prepared & UsingHost)[] = [];
   for (const host of hosts)
     prepared.push({ ...host, ...(await deps.link.request(ctx, host.node, beforeRoute, host.volumes)) });
   for (const { node, stop, volumes } of prepared)
-    if (stop.length > 0) await deps.users.stop(ctx, node, { operation, volumes, only: stop });
+    if (stop.length > 0) await containers.suspendUsers(ctx, node, { volumes, only: stop });
   return {
     notes: prepared.flatMap(({ notes }) => notes),
     failures: prepared.flatMap(({ failures }) => failures),
@@ -100,14 +101,10 @@ export async function prepareContainers(
 export async function resumeContainers(
   ctx: Ctx,
   deps: MakingDeps,
-  operation: string,
+  containers: OperationContainers,
   hosts: readonly UsingHost[],
 ): Promise<string[]> {
-  const problems = await deps.users.start(
-    ctx,
-    operation,
-    hosts.map(({ node }) => node),
-  );
+  const problems = await containers.resume(ctx);
   for (const { node, volumes } of hosts) {
     const running = deps.link.request(ctx, node, afterRoute, volumes);
     problems.push(...(await running.catch((reason: unknown) => [AppError.from(reason).message])));

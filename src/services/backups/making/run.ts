@@ -118,7 +118,7 @@ export class BackupRun {
   async cleanUp(ctx: Ctx): Promise<void> {
     const { hosts } = this.#saved;
     if (hosts.length > 0) {
-      const problems = await resumeContainers(ctx, this.#deps, this.#operation.id, hosts);
+      const problems = await resumeContainers(ctx, this.#deps, this.#operation.containers, hosts);
       await this.note(ctx, problems);
       // The service may be down now, and nobody reads the remark of a scheduled backup.
       await this.#addFailures(ctx, problems);
@@ -231,7 +231,7 @@ export class BackupRun {
     const operation = this.#operation;
     const hosts = usingHostsOf(this.#deps, volumes);
     if (hosts.length > 0) await this.#save(ctx, { hosts });
-    const { failures, notes } = await prepareContainers(ctx, this.#deps, operation.id, hosts);
+    const { failures, notes } = await prepareContainers(ctx, this.#deps, operation.containers, hosts);
     await this.note(ctx, notes);
     await this.#addFailures(ctx, failures);
     await failPoint('before backup snapshot');

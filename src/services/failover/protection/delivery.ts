@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import type { SavedImage } from '../../projects/manifest.js';
+import type { SavedImage } from '../../../docker/saved-container.js';
 import { type ImageIds, sendImages } from '../../projects/sending/images.js';
 import type { Bundle } from '../../projects/sending/bundle.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';

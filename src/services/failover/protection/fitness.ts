@@ -6,7 +6,7 @@ import { runsOn } from '../../../docker/images.js';
 import type { Network } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { ambiguousNetworkText } from '../../projects/replacement.js';
+import { ambiguousNetworkText } from '../../../docker/creation.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
 import { membersOf } from '../members.js';

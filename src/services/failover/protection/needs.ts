@@ -13,12 +13,8 @@ import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { Placement } from '../../../lib/placement.js';
-import {
-  ownVolumeNames,
-  type SavedImage,
-  type SavedNetwork,
-  type SavedVolume,
-} from '../../projects/manifest.js';
+import { ownVolumeNames, type SavedVolume } from '../../projects/manifest.js';
+import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../projects/observation.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
 import { isOnEveryHost } from '../../projects/sending/survey.js';

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import type { SavedContainer } from '../../projects/manifest.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';

@@ -2,9 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { startContainers } from '../../projects/lifecycle.js';
-import type { SavedContainer } from '../../projects/manifest.js';
-import { saveContainer } from '../../projects/saved-container.js';
+import { startContainers } from '../../../docker/lifecycle.js';
+import { saveContainer, type SavedContainer } from '../../../docker/saved-container.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';

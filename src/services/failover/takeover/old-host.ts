@@ -2,11 +2,14 @@
 import type { Ctx } from '../../../context.js';
 import { networksOf } from '../../../docker/container-spec.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { stopContainers } from '../../projects/lifecycle.js';
-import type { SavedContainer } from '../../projects/manifest.js';
-import { observeNetwork } from '../../projects/observation.js';
+import { stopContainers } from '../../../docker/lifecycle.js';
 import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
-import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
+import {
+  inDependencyOrder,
+  observeNetwork,
+  saveContainer,
+  type SavedContainer,
+} from '../../../docker/saved-container.js';
 import type { ProjectEviction } from '../failover-record.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';

@@ -3,8 +3,8 @@ import type { Ctx } from '../../../context.js';
 import { volumesOf } from '../../../docker/container-spec.js';
 import { isFailedMount } from '../../../docker/container-state.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
-import { startContainers } from '../../projects/lifecycle.js';
-import type { SavedContainer } from '../../projects/manifest.js';
+import { startContainers } from '../../../docker/lifecycle.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { TakeoverDeps } from './deps.js';
 
 const MOUNT_ID = 'failover';

@@ -1,9 +1,8 @@
 /** Finds out what users have done to a project while its move was interrupted. */
 import type { Ctx } from '../../../context.js';
 import { labelsOf } from '../../../docker/container-labels.js';
-import type { SavedContainer } from '../manifest.js';
 import { observeContainers } from '../observation.js';
-import { HASH_LABEL } from '../saved-container.js';
+import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
 import type { MoveDeps, Plan } from './plan.js';
 
 /** Unlike the ID of the image, this label stays the same on another host. Compose 1 lacks it, but its hash covers the image. */

@@ -19,8 +19,9 @@ import {
   type RunningOperation,
 } from '../../../operations/operation.js';
 import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
-import { startContainers, stopContainers, switchRestartPolicies, untilSettled } from '../lifecycle.js';
-import { imagesOf, type SavedContainer } from '../manifest.js';
+import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
+import { imagesOf } from '../manifest.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../observation.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/bundle.js';
@@ -99,7 +100,7 @@ export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters, C
         name: 'cleaning up the old host',
         isPointOfNoReturn: true,
         retry: RETRY_ALWAYS,
-        run: (ctx, { parameters }) => leave(ctx, deps, parameters).catch(unfinished(deps, parameters)),
+        run: (ctx, operation) => leave(ctx, deps, operation).catch(unfinished(deps, operation.parameters)),
       },
       {
         name: 'sending the files and snapshots',
@@ -124,11 +125,16 @@ export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParamete
       ...firstPassSteps(deps),
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
-      { ...step('starting the containers', runHere), isPointOfNoReturn: true },
+      { ...step('starting the containers', startHere), isPointOfNoReturn: true },
       { name: 'finishing', run: (_ctx, { parameters }) => deps.files.deleteMove(parameters.project) },
     ],
     undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
   };
+}
+
+async function startHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+  const problems = await runHere(ctx, deps, plan, operation);
+  if (problems.length > 0) throw new AppError('conflict', problems.join('. Also, '));
 }
 
 /** Calls to such a host would be retried for ever. */
@@ -167,15 +173,19 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
     await awaitFirstPasses(ctx, deps, plan, operation);
     plan = await savePlan(deps, { ...checked, bundle: portable, imageIds: plan.imageIds, phase: 'stopping' });
   }
-  await stopHere(ctx, deps, plan);
+  await stopHere(ctx, deps, plan, operation);
 }
 
 /** A removed container is no obstacle any more: `docker system prune` removes each one that the move has stopped. */
-async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { project, containers } = plan.bundle;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
-  await switchRestartPolicies(ctx, deps.engine, containers, 'off');
-  await stopContainers(ctx, deps.engine, containers);
+  const host = deps.records.nodeName(plan.node);
+  const danger = `project ${project} may run on host ${host}. Run "docker openebs project move ${project} ${host}"`;
+  await operation.containers.suspend(ctx, containers, {
+    withoutRestart: containers,
+    danger: plan.phase === 'starting' ? danger : undefined,
+  });
 }
 
 function notAmong(known: readonly SavedContainer[], containers: readonly SavedContainer[]): SavedContainer[] {
@@ -191,13 +201,14 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
   );
 }
 
-async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+async function start(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { node, bundle, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
   // Somebody may have started a container since the stop.
-  await stopHere(ctx, deps, plan);
-  await savePlan(deps, { ...plan, phase: 'starting' });
+  const starting: Plan = { ...plan, phase: 'starting' };
+  await stopHere(ctx, deps, starting, operation);
+  await savePlan(deps, starting);
   try {
     // A repeated step must not replace a file that a container there has mounted.
     if (
@@ -227,10 +238,12 @@ function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (r
 }
 
 /** The containers go first: whatever fails afterwards, only one host has the project. */
-async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters): Promise<void> {
+async function leave(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+  const { project, node } = operation.parameters;
   const plan = await findPlan(deps, project);
   if (plan?.node !== node) return;
   if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' });
+  await operation.containers.handOver(ctx);
   await removeProject(ctx, deps.engine, plan.bundle);
   await failPoint('after project has left its host');
 }

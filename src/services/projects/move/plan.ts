@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../../volumes/records/liveness.js';
-import { troubledContainers } from '../lifecycle.js';
+import { troubledContainers } from '../../../docker/lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { Finding } from '../sending/findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';

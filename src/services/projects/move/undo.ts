@@ -6,10 +6,9 @@ import { few } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { releaseSentImages } from '../kept-images.js';
-import { startAgain, startContainers, switchRestartPolicies } from '../lifecycle.js';
-import { observeContainers, observeProject } from '../observation.js';
-import { sparingNewerTags } from '../sending/images.js';
-import { mountedVolumesOf, removeProject, unpackProject } from '../sending/bundle.js';
+import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
+import { observeContainers } from '../observation.js';
+import { mountedVolumesOf, removeProject } from '../sending/bundle.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
 import { findPlan, type MoveDeps, type Plan, inSituation, savePlan } from './plan.js';
@@ -26,6 +25,7 @@ export async function undoMove(
   if (plan === null) return;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
   if (plan.phase === 'moved' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
+    await operation.containers.handOver(ctx);
     await operation.remark(
       ctx,
       `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,
@@ -36,7 +36,7 @@ export async function undoMove(
   const remarks =
     plan.phase === 'copying'
       ? [`project ${project} stays on host ${here}`]
-      : await returnHere(ctx, deps, plan);
+      : await returnHere(ctx, deps, plan, operation);
   await operation.remark(ctx, remarks.join('. '));
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, { engine: deps.hosts.engineOf(plan.node) }, project).catch(unlessRefused);
@@ -88,31 +88,37 @@ function unlessRefused(reason: unknown): void {
   if (!hasCode(reason, 'conflict', 'internal', 'invalid_argument')) throw reason;
 }
 
-/** Starts the project on this host. It creates the containers and networks again that a prune has removed during the stop. */
-export async function runHere(ctx: Ctx, deps: MoveDeps, { bundle }: Plan): Promise<void> {
-  const { engine } = deps;
-  const { project, containers, networks } = bundle;
+/** Resumes the project on this host. Returns a sentence for each container that does not run. */
+export async function runHere(
+  ctx: Ctx,
+  deps: MoveDeps,
+  { bundle }: Plan,
+  { containers }: RunningOperation<unknown>,
+): Promise<string[]> {
+  const stopped: SavedContainer[] = [];
+  for (const one of bundle.containers)
+    if (!isRunning(await deps.engine.inspect(ctx, 'containers', one.id))) stopped.push(one);
+  // An earlier move, whose record is lost, may have suspended them.
+  await containers.suspend(ctx, stopped, { withoutRestart: stopped });
   await untilMountable(ctx, deps, mountedVolumesOf(bundle));
-  await switchRestartPolicies(ctx, engine, containers, 'on');
-  const now = await observeProject(ctx, deps, project);
-  if (isUpdated(containers, now.containers)) return startAgain(ctx, engine, containers);
-  if (now.containers.length < containers.length || now.networks.length < networks.length)
-    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, bundle));
-  await startContainers(ctx, engine, containers);
+  return containers.resume(ctx);
 }
 
 /** Returns what users must know. */
-async function returnHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<string[]> {
+async function returnHere(
+  ctx: Ctx,
+  deps: MoveDeps,
+  plan: Plan,
+  operation: RunningOperation<unknown>,
+): Promise<string[]> {
   const { bundle, node } = plan;
   const { project } = bundle;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
-  const outcome = await runHere(ctx, deps, plan).then(
-    () => `project ${project} runs on host ${here} again`,
-    (reason: unknown) => {
-      if (!hasCode(reason, 'conflict', 'internal')) throw reason;
-      return `project ${project} is on host ${here} again, but does not run: ${reason.message.trim()}`;
-    },
-  );
+  const problems = await runHere(ctx, deps, plan, operation);
+  const outcome =
+    problems.length === 0
+      ? `project ${project} runs on host ${here} again`
+      : `project ${project} is on host ${here} again, but ${problems.join('. Also, ')}`;
   const notThere = await volumesNotOn(ctx, deps, bundle, node);
   const moved = (await volumesNotOn(ctx, deps, bundle, deps.node)).filter((name) => !notThere.includes(name));
   if (moved.length === 0) return [outcome];

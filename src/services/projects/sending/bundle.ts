@@ -6,14 +6,9 @@ import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
 import { type Configuration, manifestShape } from '../manifest.js';
 import { observeProject, withImages } from '../observation.js';
-import { stopContainers, switchRestartPolicies } from '../lifecycle.js';
-import {
-  createContainers,
-  createNetworks,
-  isOwnNetwork,
-  removeDuplicates,
-  removeIfUnused,
-} from '../replacement.js';
+import { disableRestarts, stopContainers } from '../../../docker/lifecycle.js';
+import { createContainers, isOwnNetwork, removeIfUnused } from '../replacement.js';
+import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { newerThanOwn } from './images.js';
 
 /** Checks a `Bundle`. */
@@ -60,7 +55,7 @@ export async function removeProject(ctx: Ctx, engine: DockerClient, bundle: Bund
   const { project, containers, networks } = bundle;
   const existing = new Set(await engine.labeledContainers(ctx, project));
   const present = containers.filter(({ id }) => existing.has(id));
-  await switchRestartPolicies(ctx, engine, present, 'off');
+  await disableRestarts(ctx, engine, present);
   await stopContainers(ctx, engine, present);
   for (const { id } of present.toReversed()) await engine.remove(ctx, 'containers', id);
   for (const network of networks.filter((one) => isOwnNetwork(project, one)))

@@ -5,8 +5,10 @@ import { builtAt, isSameImage } from '../../../docker/images.js';
 import type { Image } from '../../../docker/shapes.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
-import { type IsTagKept, sentTagOf } from '../kept-images.js';
-import { type Deployment, imagesOf, type Manifest, type SavedImage } from '../manifest.js';
+import { sentTagOf } from '../kept-images.js';
+import type { IsTagKept } from '../../../docker/creation.js';
+import { type Deployment, imagesOf, type Manifest } from '../manifest.js';
+import type { SavedImage } from '../../../docker/saved-container.js';
 import type { SendingDeps } from './deps.js';
 
 /** The ID of an image on this host -> its ID on the other one. They differ if the engines store images in different ways. */

@@ -5,7 +5,7 @@
 import type { Ctx } from '../../../context.js';
 import { endpointsOf } from '../../../docker/container-spec.js';
 import { asText } from '../../../lib/json.js';
-import type { SavedNetwork } from '../manifest.js';
+import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
 import type { Bundle } from './bundle.js';

@@ -173,6 +173,7 @@ function start(
         return done('look');
       },
     },
+    suspensions: { problems: () => ({}) },
     services: startServices(ctx, stub({}), []),
     version: '1.2.3',
     pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },

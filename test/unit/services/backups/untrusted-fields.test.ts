@@ -25,8 +25,7 @@ testUntrustedFields({
     backupDefault: 'backupSchedule backupRepository since',
     prune: 'at',
     repository: 'name id node createdAt',
-    restore:
-      'labels repository name lineage run project periods due source time queue schedules nodes snapshot',
+    restore: 'labels repository name lineage run project periods due source time queue schedules snapshot',
     'scheduled backup': 'repository dueAt node volumes run volume notes failures name id',
     verification: 'name id repository time',
     volume:

@@ -14,7 +14,7 @@ import type { HoldList } from '../../../../src/services/failover/takeover/boot-h
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
 import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
 import { MOST_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
-import { saveContainer } from '../../../../src/services/projects/saved-container.js';
+import { saveContainer } from '../../../../src/docker/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';

@@ -6,7 +6,7 @@ import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import type { StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
 import { asText } from '../../../../src/lib/json.js';
-import { startContainers } from '../../../../src/services/projects/lifecycle.js';
+import { startContainers } from '../../../../src/docker/lifecycle.js';
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';

@@ -267,12 +267,47 @@ it('keeps the copy if a prune takes the original', async () => {
   expect([await host.contentOf('shop_files'), await host.read('shop_db')]).toEqual(['files', null]);
 });
 
+it('lets no prune take the original between two jobs', async () => {
+  const host = await start();
+  const { engine } = host;
+  engine.containers.delete('job');
+  host.afterJob = () => {
+    engine.pruneAll();
+    return undefined;
+  };
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'succeeded' });
+  await addContainer(host, 'job', {});
+  await expectImported(host);
+});
+
+it.each([
+  ['before the comparison', 'after a container has stopped'],
+  ['after a container has run again', 'after import has created a volume for the original'],
+] as const)('starts nothing on the copy if the original is removed by force %s', async (when, point) => {
+  const host = await start();
+  const { engine } = host;
+  if (when.startsWith('after')) after(host, 'compare', 2, () => engine.startContainer(ctx, 'db'));
+  const { id, state, remark } = await interrupt(host, point, () => {
+    for (const name of ['db', 'sidecar']) engine.containers.delete(name);
+    engine.volumes.delete('shop_db');
+    engine.directories.delete(directoryOf('shop_db'));
+  });
+  expect(state).toBe('failed');
+  expect(remark).toContain(`so it is now the volume shop_db-unverified-${id}`);
+  expect(remark).toContain('the plugin does not start db');
+  expect({ named: await host.read('shop_db'), users: engine.usersOf('shop_db', true) }).toEqual({
+    named: null,
+    users: [],
+  });
+  expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
+});
+
 it('keeps the configuration of a container that it cannot create, and starts the others', async () => {
   const host = await start();
   host.engine.failing = 'create job';
   const { error } = await end(host, importShop(host));
   expect(error).toMatch(
-    /^the data is imported. But cannot create job. Its configuration is in \/var\/lib\/openebs\//,
+    /^the data is imported. But container job does not run: cannot create job.* configuration is in \/var\/lib\/openebs\//,
   );
   expect([host.engine.usersOf('shop_db'), await host.contentOf('shop_files')]).toEqual([['db'], 'files']);
   expect(host.hosts.one.leftFiles()).toHaveLength(1);
@@ -288,15 +323,15 @@ async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {
 it.each<FailPoint>([
   'after populating has created its volume',
   'after import: copying the files',
-  'after project has stopped a container',
+  'after a container has stopped',
   'after import has created a volume for the original',
   'after import has set the original aside',
   'after import has removed a container',
   'after import has removed the local volume',
   'before populating opens its volume',
   'after import: replacing the volumes',
-  'after project has created a container',
-  'after project has started a container',
+  'after a container was recreated',
+  'after a container has started',
   'after import: finishing',
 ])('finishes after a crash %s', async (point) => {
   const host = await start();

@@ -105,8 +105,6 @@ class DrainCluster extends UndoCluster {
 }
 
 class RealMovesCluster extends MoveCluster {
-  readonly drains = new Map<string, Drains>();
-
   static override start(): Promise<RealMovesCluster> {
     return new RealMovesCluster().openApart({});
   }
@@ -118,17 +116,7 @@ class RealMovesCluster extends MoveCluster {
       state: this.memory,
       operations: this.plugin('two').operations,
     }).setNode('one', { drained: true });
-    return this.ended(
-      await this.on('one', () => this.drains.get('one')!.begin(ctx, { node: 'one', restart })),
-    );
-  }
-
-  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
-    const kinds = super.kindsOf(life, parts, built);
-    const moves = this.moves(parts.node === 'one' ? 'one' : 'two');
-    const drains = createDrains({ ...parts, moves, state: this.memory });
-    this.drains.set(parts.node, drains);
-    return [...kinds, drains.kind];
+    return this.ended(await this.on('one', () => this.drains('one').begin(ctx, { node: 'one', restart })));
   }
 }
 

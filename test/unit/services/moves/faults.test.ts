@@ -115,7 +115,7 @@ it.each<[string, FailPoint]>([
     writeFileSync(file, oldCache);
     await cluster.restart('one');
     expect(cluster.plugin('one').deps.records.volume('db')?.replicas).toMatchObject([{ node: 'one' }]);
-    await expect(cluster.run('one', 'app', 'db')).rejects.toMatchObject({ code: 'unavailable' });
+    await expect(cluster.run('one', 'app', 'db')).rejects.toMatchObject({ cause: { code: 'unavailable' } });
     expect(cluster.partsOf(id)).not.toContain('one: target');
     host.stateAway = false;
     await untilOnlyOn('two');

@@ -25,8 +25,8 @@ async function undoWith(reservation: Reservation | undefined) {
       return Promise.resolve(route.output.parse(null));
     },
   });
-  const users = stub<MoveKindDeps['users']>({
-    start() {
+  const containers = stub<Move['containers']>({
+    resume() {
       effects.push('start containers');
       return Promise.resolve([]);
     },
@@ -35,6 +35,7 @@ async function undoWith(reservation: Reservation | undefined) {
   const move = stub<Move>({
     id: own.operation,
     volumes: [DB],
+    containers,
     parameters: {
       from: { node: 'one', pool: 'default' },
       to: { node: 'two', pool: 'default' },
@@ -43,7 +44,7 @@ async function undoWith(reservation: Reservation | undefined) {
     checkpoint: () => ({ nodes: [] }),
     hold: (_ctx, hold) => Promise.resolve(void effects.push(`hold ${hold}`)),
   });
-  await moveKind(stub<MoveKindDeps>({ ...host.deps, departures, link, users })).undo?.(ctx, move);
+  await moveKind(stub<MoveKindDeps>({ ...host.deps, departures, link })).undo?.(ctx, move);
   return { effects, hosts: (await host.volume())?.replicas.map(({ node }) => node) };
 }
 

@@ -10,7 +10,5 @@ testUntrustedFields({
     'src/services/moves/drain.ts': [createDrains(stub({})).kind],
     'src/services/moves/move.ts': [moveKind(stub({}))],
   },
-  harmless: {
-    move: 'nodes',
-  },
+  harmless: {},
 });

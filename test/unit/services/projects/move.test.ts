@@ -8,7 +8,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject, type JsonObject } from '../../../../src/lib/json.js';
-import { untilSettled } from '../../../../src/services/projects/lifecycle.js';
+import { untilSettled } from '../../../../src/docker/lifecycle.js';
 import { observeContainers } from '../../../../src/services/projects/observation.js';
 import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/projects/project-requests.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -412,6 +412,8 @@ describe('a project runs on its old host again', () => {
       'first pass of data',
       'one: stop shop-db',
       'last pass of data',
+      // It is stopped already, unless somebody has started it.
+      'one: stop shop-db',
       'one: start shop-db',
     ]);
     expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['one', 'one']);
@@ -537,10 +539,10 @@ describe('a plugin that is killed', () => {
   it.each<FailPoint>([
     'after project has sent an image',
     'after child has begun',
-    'after project has stopped a container',
+    'after a container has stopped',
     'after project move: copying the last changes',
-    'after project has created a container',
-    'after project has started a container',
+    'after a container was recreated',
+    'after a container has started',
     'after project has left its host',
     'after project has sent a snapshot',
     'after project move: cleaning up the old host',
@@ -552,7 +554,7 @@ describe('a plugin that is killed', () => {
     expect((await cluster.two.service.describe(ctx, 'shop')).snapshots).toMatchObject([{ name: 'good' }]);
   });
 
-  it.each<FailPoint>(['after project has started a container', 'after project has cleared the new host'])(
+  it.each<FailPoint>(['after a container has started', 'after project has cleared the new host'])(
     '%s finishes the way back',
     async (point) => {
       cluster.two.engine.troubles.set('shop-web', EXITED);

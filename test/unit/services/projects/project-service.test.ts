@@ -999,7 +999,7 @@ describe('a plugin that is killed', () => {
     prepare: () => Promise<unknown>,
     act: () => Promise<unknown>,
     check: () => Promise<void>,
-    points = /^(before|after) (project|child)/,
+    points = /^(before|after) (project|child|a container|a network)/,
   ) {
     const killedAt: FailPoint[] = [];
     for (let count = 1; ; count += 1) {
@@ -1058,7 +1058,7 @@ describe('a plugin that is killed', () => {
       expect(stateOf()).toEqual(states[1]);
     };
     expect(await atEachPoint(prepare, () => beginRollback('good'), check)).toContain(
-      'after project has created a container',
+      'after a container was recreated',
     );
   }, 120_000);
 

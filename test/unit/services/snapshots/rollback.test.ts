@@ -72,11 +72,10 @@ it('refuses a wrong request, and changes nothing', async () => {
   await expect(begin(cluster, { volumes: ['other'] })).rejects.toMatchObject({ code: 'not_found' });
   await expect(begin(cluster, { snapshot: '../x' })).rejects.toMatchObject({ code: 'invalid_argument' });
   await expect(begin(cluster, { keepAs: 'second' })).rejects.toThrow('already has a snapshot second');
-  const app = await cluster.run('one', 'app', 'db');
+  await cluster.run('one', 'app', 'db', { HostConfig: { AutoRemove: true } });
   await expect(begin(cluster, { restart: false })).rejects.toThrow(
     'volume db is in use by app on host one: stop the containers first, or use --restart',
   );
-  app.obstacle = 'autoRemove';
   await expect(begin(cluster)).rejects.toThrow('container app on host one was started with --rm');
   expect([await cluster.operations(), cluster.actions]).toEqual([before, []]);
 });
@@ -86,7 +85,7 @@ it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in th
   for (const name of ['server', 'stopped', 'client']) await cluster.run(node, name, 'db');
   await cluster.run(node, 'neighbour', 'files');
   await cluster.stop('stopped');
-  cluster.containers.get('server')!.startedAtMs = Number.MAX_SAFE_INTEGER;
+  cluster.engines[node].containers.get('server')!.startedAt = new Date().toISOString();
   expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
   expect(cluster.actions).toEqual(['stop server', 'stop client', 'start client', 'start server']);
   expect([cluster.running(), await contents(cluster)]).toEqual([
@@ -138,7 +137,7 @@ it('does not advise --restart to the user of another operation, whose command ha
 it('lets no host stop containers for an operation that has not reserved their volume', async () => {
   const cluster = await start();
   await cluster.run('one', 'app', 'db');
-  const route = { name: 'stop-volume-users', action: 'stop', input: z.unknown(), output: z.unknown() };
+  const route = { name: 'suspend-volume-users', action: 'stop', input: z.unknown(), output: z.unknown() };
   const stopping = cluster.undo('two').link.request(ctx, 'one', route, { operation: 'x', volumes: ['db'] });
   await expect(stopping).rejects.toThrow('has not reserved');
   expect(cluster.actions).toEqual([]);
@@ -155,7 +154,7 @@ it.each([
     const stopping = holdStop(cluster);
     const operation = await begin(cluster);
     const endStop = await stopping;
-    (await cluster.run('two', 'late', 'db')).obstacle = obstacle;
+    await cluster.run('two', 'late', 'db', { HostConfig: { AutoRemove: obstacle === 'autoRemove' } });
     endStop();
     expect(await cluster.ended(operation)).toMatchObject({ state });
     expect([cluster.running(), await cluster.contentOf('db')]).toEqual([['app', 'late'], content]);
@@ -224,16 +223,12 @@ it('starts the containers when the host of the operation is lost and removed', a
 
 it('reports a container that does not start, and retries only if a volume was the cause', async () => {
   const cluster = await start();
-  const [app, broken] = [await cluster.run('two', 'app', 'db'), await cluster.run('two', 'broken', 'db')];
-  await cluster.run('two', 'removed', 'db');
-  cluster.hosts.one.atPoint = (point) => {
-    if (point === 'before rollback record') cluster.containers.delete('removed');
-    return false;
-  };
-  [app.failure, broken.failure] = ['mount', 'other'];
+  const { startErrors } = cluster.engines.two;
+  for (const name of ['app', 'broken']) await cluster.run('two', name, 'db');
+  startErrors.set('app', 'error while mounting volume').set('broken', 'its port is taken');
   // Keeps the retries from being used up on a busy machine.
   cluster.hosts.two.atPoint = () => {
-    if (cluster.actions.includes('start broken')) app.failure = null;
+    if (cluster.actions.includes('start broken')) startErrors.delete('app');
     return false;
   };
   const { state, error } = await rollBack(cluster);

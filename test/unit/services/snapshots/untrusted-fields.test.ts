@@ -15,7 +15,7 @@ testUntrustedFields({
   },
   harmless: {
     clone: 'name',
-    rollback: 'project nodes replaced exchanged',
+    rollback: 'project replaced exchanged',
     snapshot: 'project periods',
     volume: 'snapshotSchedule newest newestAt at reason',
   },

@@ -290,7 +290,9 @@ it('fails if a file is gone that the last backup has, also on another host and i
   cluster.files.set('/srv/shop/compose.yml', 'include: [db/compose.yml]');
   cluster.files.set('/srv/shop/db/compose.yml', 'services: {}');
   await backUp();
-  cluster.containers.set('app', { ...cluster.containers.get('app')!, node: 'one' });
+  const { one, two } = cluster.engines;
+  one.containers.set('app', two.containers.get('app')!);
+  two.containers.clear();
   cluster.source = { directory: '/opt/shop', files: ['/opt/shop/compose.yml'], envFiles: [] };
   cluster.files.set('/opt/shop/compose.yml', 'include: [db/compose.yml]');
   await expect(backUp()).rejects.toThrow(/ \/opt\/shop\/db\/compose.yml is gone.*--allow-missing-files/);
@@ -303,7 +305,7 @@ it('fails if a file is gone that the last backup has, also on another host and i
 it('reads no file of a project that mounts no openebs volume, even if one has its label', async () => {
   const cluster = await start();
   cluster.labels.set('mail', { [PROJECT_LABEL]: 'shop' });
-  cluster.containers.set('mail', { ...cluster.containers.get('app')!, volume: '' });
+  await cluster.engines.two.create(ctx, 'containers', 'mail', { Image: 'app' });
   cluster.volumeLabels[PROJECT_LABEL] = 'shop';
   for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
   const { notes } = await cluster.backUp('shop', { type: 'project' });

@@ -1,9 +1,45 @@
 /** Turns the inspection of a container into the request that creates it again, and orders containers by their dependencies. */
 import { posix } from 'node:path';
-import { containersOf, serviceOf } from '../../docker/container-spec.js';
-import { nameOf } from '../../docker/containers.js';
-import type { Container, ContainerSpec, Endpoint, HostConfig } from '../../docker/shapes.js';
-import type { SavedContainer } from './manifest.js';
+import { z } from 'zod';
+import type { Ctx } from '../context.js';
+import type { DockerClient } from './client.js';
+import { containersOf, serviceOf } from './container-spec.js';
+import { nameOf } from './containers.js';
+import {
+  type Container,
+  type ContainerSpec,
+  containerSpecShape,
+  type Endpoint,
+  type HostConfig,
+  networkSpecShape,
+} from './shapes.js';
+
+export const savedImageShape = z.object({
+  reference: z.string(),
+  id: z.string(),
+  /** What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry is known to have it. */
+  digest: z.string().optional(),
+});
+/** An image, with the reference by which a container or a project uses it. */
+export type SavedImage = z.infer<typeof savedImageShape>;
+
+export const savedContainerShape = z.object({
+  id: z.string(),
+  name: z.string(),
+  /** Empty if Compose has not created it. */
+  service: z.string(),
+  image: savedImageShape,
+  wasRunning: z.boolean(),
+  /** The body of a request that creates it again. */
+  spec: containerSpecShape,
+  /** The secrets and configs that Compose has copied into it, each as a tar archive. */
+  copiedFiles: z.array(z.object({ path: z.string(), base64: z.string() })),
+});
+/** It contains secrets: it never goes into shared state or a log. */
+export type SavedContainer = z.infer<typeof savedContainerShape>;
+
+export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: networkSpecShape });
+export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 
 /** Compose compares this label of containers and networks with its files. */
 export const HASH_LABEL = 'com.docker.compose.config-hash';
@@ -84,6 +120,19 @@ function shortIdOf({ Id }: Container): string {
   return Id.slice(0, 12);
 }
 
+/** Observes the network with this name or ID. The list is empty if there is none. */
+export async function observeNetwork(
+  ctx: Ctx,
+  { engine }: { readonly engine: DockerClient },
+  key: string,
+): Promise<SavedNetwork[]> {
+  const inspected = await engine.inspect(ctx, 'networks', key);
+  if (inspected === null) return [];
+  const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;
+  const spec = { Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options };
+  return [{ id: Id, name: Name, spec }];
+}
+
 /** Replaces the IDs of other containers in `--network`, `--pid`, `--ipc` and `--volumes-from`. */
 export function withNewIds(spec: ContainerSpec, newIds: ReadonlyMap<string, string>): ContainerSpec {
   const replace = (text: string) => text.replace(/[0-9a-f]{64}/, (id) => newIds.get(id) ?? id);
@@ -108,6 +157,11 @@ export interface Dependency {
   readonly restartsWithIt: boolean;
 }
 
+/** True if Compose has written the dependencies of the container into a label, even that there are none. */
+export function declaresDependencies({ spec }: SavedContainer): boolean {
+  return spec.Labels?.[DEPENDS_ON_LABEL] !== undefined;
+}
+
 /** Returns the containers among `others` that a container depends on. */
 export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedContainer[]): Dependency[] {
   const entries = (spec.Labels?.[DEPENDS_ON_LABEL] ?? '')
@@ -127,13 +181,13 @@ export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedC
 }
 
 /** Puts each container after those that it depends on. Otherwise, and in a cycle, the order stays. */
-export function inDependencyOrder(containers: readonly SavedContainer[]): SavedContainer[] {
-  const visited = new Set<SavedContainer>();
-  const ordered: SavedContainer[] = [];
-  const visit = (container: SavedContainer) => {
+export function inDependencyOrder<T extends SavedContainer>(containers: readonly T[]): T[] {
+  const visited = new Set<T>();
+  const ordered: T[] = [];
+  const visit = (container: T) => {
     if (visited.has(container)) return;
     visited.add(container);
-    for (const dependency of dependenciesOf(container, containers)) visit(dependency.container);
+    for (const other of containers) if (dependenciesOf(container, [other]).length > 0) visit(other);
     ordered.push(container);
   };
   containers.forEach(visit);

@@ -1,12 +1,11 @@
-/** Stops and starts containers of a project as Compose does: side by side, and in the order of their dependencies. */
-import type { Ctx } from '../../context.js';
-import type { DockerClient } from '../../docker/client.js';
-import type { Container } from '../../docker/shapes.js';
-import { AppError } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
-import { sleep } from '../../lib/sleep.js';
-import type { SavedContainer } from './manifest.js';
-import { dependenciesOf, isRunning } from './saved-container.js';
+/** Stops and starts containers as Compose does: side by side, and in the order of their dependencies. */
+import type { Ctx } from '../context.js';
+import type { DockerClient } from './client.js';
+import type { Container } from './shapes.js';
+import { AppError } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { sleep } from '../lib/sleep.js';
+import { dependenciesOf, isRunning, type SavedContainer } from './saved-container.js';
 
 const HEALTH_POLL_MS = 100;
 const SETTLE_POLL_MS = 500;
@@ -27,19 +26,24 @@ export async function stopContainers(
     const stop = async () => {
       await Promise.all(dependants.map(([, stopped]) => stopped));
       ctx.signal.throwIfAborted();
-      await engine.stopContainer(lasting, container.name);
-      await failPoint('after project has stopped a container');
+      await engine.stopContainer(lasting, container.id);
+      await failPoint('after a container has stopped');
     };
     stops.set(container, stop());
   }
   await allEnded(stops.values());
 }
 
-/** Starts each container that ran after those that it depends on. If one fails, it still starts the others, and then rejects. */
+/**
+ * Starts each container that ran after those that it depends on. If one fails, it still starts the others, and
+ * then rejects.
+ * @param startOne by default, it goes by the name, because the IDs may be those of another host or an earlier time
+ */
 export async function startContainers(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly SavedContainer[],
+  startOne = ({ name }: SavedContainer) => startUnlessRunning(ctx, engine, name),
 ): Promise<void> {
   const starts = new Map<SavedContainer, Promise<void>>();
   const awaitDependencies = async (container: SavedContainer): Promise<void> => {
@@ -53,13 +57,16 @@ export async function startContainers(
   for (const container of containers.filter(({ wasRunning }) => wasRunning)) {
     const start = async () => {
       await awaitDependencies(container);
-      if (!isRunning(await engine.inspect(ctx, 'containers', container.name)))
-        await engine.startContainer(ctx, container.name);
-      await failPoint('after project has started a container');
+      await startOne(container);
+      await failPoint('after a container has started');
     };
     starts.set(container, start());
   }
   await allEnded(starts.values());
+}
+
+export async function startUnlessRunning(ctx: Ctx, engine: DockerClient, key: string): Promise<void> {
+  if (!isRunning(await engine.inspect(ctx, 'containers', key))) await engine.startContainer(ctx, key);
 }
 
 /** The retries of the health check limit this. A container that is unhealthy keeps no other one from starting: both ran before. */
@@ -78,45 +85,15 @@ async function allEnded(promises: Iterable<Promise<void>>): Promise<void> {
   if (failure) throw failure.reason;
 }
 
-/** Starts those of the containers that ran and still exist. For an operation that has stopped them in vain. */
-export async function startAgain(
+/** Takes their restart policies from the containers, so that a starting engine leaves them stopped. */
+export async function disableRestarts(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
-  const stopped = await stillStopped(ctx, engine, containers);
-  const all = containers.map((one) => ({ ...one, wasRunning: stopped.includes(one) }));
-  await startContainers(ctx, engine, all);
-}
-
-/** Returns those of the containers that ran, still exist, and do not run now. */
-export async function stillStopped(
-  ctx: Ctx,
-  engine: DockerClient,
-  containers: readonly SavedContainer[],
-): Promise<SavedContainer[]> {
-  const stopped: SavedContainer[] = [];
-  for (const container of containers.filter(({ wasRunning }) => wasRunning)) {
-    const inspected = await engine.inspect(ctx, 'containers', container.id);
-    if (inspected !== null && !isRunning(inspected)) stopped.push(container);
-  }
-  return stopped;
-}
-
-/**
- * Takes their restart policies from containers, or gives the saved ones back. An engine that restarts also starts stopped containers:
- * always with the policy `always`, and with `on-failure` if their stop has left an exit code.
- */
-export async function switchRestartPolicies(
-  ctx: Ctx,
-  engine: DockerClient,
-  containers: readonly SavedContainer[],
-  to: 'off' | 'on',
-): Promise<void> {
-  for (const { id, spec } of containers) {
-    const saved = spec.HostConfig?.RestartPolicy ?? {};
-    if (!['', 'no'].includes(saved.Name ?? '') && (await engine.inspect(ctx, 'containers', id)))
-      await engine.setRestartPolicy(ctx, id, to === 'on' ? saved : { Name: 'no' });
+  for (const { id } of containers) {
+    const policy = (await engine.inspect(ctx, 'containers', id))?.HostConfig.RestartPolicy?.Name ?? '';
+    if (!['', 'no'].includes(policy)) await engine.setRestartPolicy(ctx, id, { Name: 'no' });
   }
 }
 

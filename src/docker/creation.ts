@@ -1,0 +1,145 @@
+/** Creates saved networks and containers again. Each function observes what is left to do, so it can be repeated. */
+import type { Ctx } from '../context.js';
+import { AppError, hasCode } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import type { DockerClient } from './client.js';
+import { endpointsOf } from './container-spec.js';
+import type { SavedContainer, SavedImage, SavedNetwork } from './saved-container.js';
+import { type Image, imageShape } from './shapes.js';
+import { changeShared } from './shared-objects.js';
+
+interface EngineDeps {
+  readonly engine: DockerClient;
+}
+
+/** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
+export type IsTagKept = (tagged: Image, wanting: Image) => boolean;
+
+/** The engine, and which images keep their tags. By default, none does. */
+export interface TaggingDeps extends EngineDeps {
+  readonly isTagKept?: IsTagKept;
+}
+
+/**
+ * Creates the saved networks that do not exist. Afterwards each name means one network.
+ * @throws `conflict` if containers use several networks with one name
+ */
+export async function createNetworks(
+  ctx: Ctx,
+  deps: EngineDeps,
+  networks: readonly SavedNetwork[],
+): Promise<void> {
+  for (const network of networks) {
+    const isNew = await changeShared(ctx, deps.engine, `network ${network.name}`, async () => {
+      const isMissing = !(await hasNetwork(ctx, deps, network));
+      if (isMissing) await createNetwork(ctx, deps, network);
+      // Engines before version 25 also create it for a user, or for a host that moves a project here, at the same time.
+      await removeDuplicates(ctx, deps, network);
+      return isMissing;
+    });
+    if (isNew) await failPoint('after a network was recreated');
+  }
+}
+
+async function hasNetwork(ctx: Ctx, { engine }: EngineDeps, { name }: SavedNetwork): Promise<boolean> {
+  return (await engine.inspect(ctx, 'networks', name)) !== null;
+}
+
+async function createNetwork(ctx: Ctx, deps: EngineDeps, network: SavedNetwork): Promise<void> {
+  const { engine } = deps;
+  const { name } = network;
+  const spec = { ...network.spec, CheckDuplicate: true };
+  try {
+    await engine.create(ctx, 'networks', name, spec);
+  } catch (reason) {
+    if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+    if (await hasNetwork(ctx, deps, network)) return;
+    // The engine does not show who chose the subnet. If the engine did, it may have given it to another network since.
+    await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...spec.IPAM, Config: [] } });
+  }
+}
+
+/**
+ * Leaves one network with this name, because the engine starts no container in a network whose name is ambiguous.
+ * @throws `conflict` if containers use several of them
+ */
+export async function removeDuplicates(
+  ctx: Ctx,
+  { engine }: EngineDeps,
+  { name }: SavedNetwork,
+): Promise<void> {
+  const [, ...duplicates] = await engine.networksNamed(ctx, name);
+  if (duplicates.some(({ isUsed }) => isUsed))
+    throw new AppError('conflict', `the host ${ambiguousNetworkText(name)}`);
+  for (const { id } of duplicates) await engine.remove(ctx, 'networks', id);
+}
+
+/** Says that the plugin cannot remove the duplicates of a network. The text follows "host NAME ". */
+export function ambiguousNetworkText(name: string): string {
+  return `has containers in several networks with the name ${name}: connect them to one of these ("docker network ls" shows the IDs), and disconnect them from the others`;
+}
+
+/** The container gets the reference, which users and Compose expect, unless another project takes the tag at that moment. */
+async function createFromImage(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { name, spec, image }: SavedContainer,
+): Promise<void> {
+  const { engine } = deps;
+  await engine.create(ctx, 'containers', name, { ...spec, Image: await restoreReference(ctx, deps, image) });
+  const created = await engine.inspect(ctx, 'containers', name);
+  if (created === null || created.Image === image.id) return;
+  await engine.remove(ctx, 'containers', created.Id);
+  await engine.create(ctx, 'containers', name, { ...spec, Image: image.id });
+}
+
+/** Creates a saved container unless it exists, and returns its ID. */
+export async function restoreContainer(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  container: SavedContainer,
+): Promise<string> {
+  const { engine } = deps;
+  const { name, spec } = container;
+  const endpoints = Object.entries(endpointsOf(spec));
+  if ((await engine.inspect(ctx, 'containers', name)) === null) {
+    // Engines before version 25 take one network in this request.
+    const first = endpoints.filter(([network]) => network === spec.HostConfig?.NetworkMode);
+    const NetworkingConfig = { EndpointsConfig: Object.fromEntries(first) };
+    await createFromImage(ctx, deps, { ...container, spec: { ...spec, NetworkingConfig } });
+    await failPoint('after a container was recreated');
+  }
+  const created = await engine.inspect(ctx, 'containers', name);
+  if (created === null)
+    throw new AppError('conflict', `container ${name} was removed right after its creation`);
+  const connected = created.NetworkSettings.Networks;
+  for (const [network, endpoint] of endpoints)
+    if (!(network in connected)) await engine.connect(ctx, network, name, endpoint);
+  for (const { path, base64 } of container.copiedFiles)
+    await engine.writeFile(ctx, name, path, Buffer.from(base64, 'base64'));
+  return created.Id;
+}
+
+/**
+ * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
+ * another image keeps the tag.
+ */
+export function restoreReference(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { id, reference }: SavedImage,
+): Promise<string> {
+  const { engine, isTagKept } = deps;
+  return changeShared(ctx, engine, `tag ${reference}`, async () => {
+    const current = await engine.inspect(ctx, 'images', reference);
+    if (current?.Id === id) return reference;
+    if (reference.includes('@')) return id;
+    if (current && isTagKept) {
+      // An image that is gone counts as older than any other.
+      const wanting = (await engine.inspect(ctx, 'images', id)) ?? imageShape.parse({});
+      if (isTagKept(current, wanting)) return id;
+    }
+    await engine.tag(ctx, id, reference);
+    return reference;
+  });
+}

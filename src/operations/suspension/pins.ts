@@ -1,0 +1,128 @@
+/**
+ * Keeps prunes from the images and the local volumes that an operation needs.
+ *
+ * `docker system prune` removes the stopped containers, and then all that no container uses. Only a container
+ * that runs protects anything from it. So each image and each volume gets one, its pin. A pin runs a static
+ * program of the plugin that does nothing, so no code of the image runs.
+ *
+ * The directory of a pin exists from before its container is created until that is gone.
+ */
+import { createHash } from 'node:crypto';
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import { volumesOf } from '../../docker/container-spec.js';
+import type { Engine } from '../../docker/engine.js';
+import type { Pinned } from '../../docker/own-containers.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
+import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
+import { childOf, exists, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+
+export interface DockerObjects {
+  /** IDs. */
+  readonly images: readonly string[];
+  readonly volumes: readonly string[];
+}
+
+export interface Pins {
+  /**
+   * Skips what does not exist, and volumes that no prune removes. A pin that cannot start is only logged: a
+   * backup must not fail because a prune might come.
+   */
+  add(ctx: Ctx, operation: string, objects: DockerObjects): Promise<void>;
+  /** Lets Docker remove these volumes. */
+  removeOfVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void>;
+  removeAll(ctx: Ctx, operation: string): Promise<void>;
+}
+
+/** Returns what it takes to create these containers again, besides networks. */
+export function objectsOf(containers: readonly SavedContainer[]): DockerObjects {
+  return {
+    images: [...new Set(containers.map(({ image }) => image.id))],
+    volumes: [...new Set(containers.flatMap(({ spec }) => volumesOf(spec)))],
+  };
+}
+
+const PROGRAM = '/usr/bin/openebs-mounter';
+const PARALLEL_PINS = 4;
+
+export interface ContainerPinsDeps {
+  readonly engine: Pick<Engine, 'inspect' | 'startPin' | 'removeContainer'>;
+  readonly paths: Pick<HostPaths, 'view' | 'pins'>;
+  /** ID of the cluster. */
+  readonly cluster: string;
+}
+
+export class ContainerPins implements Pins {
+  readonly #deps: ContainerPinsDeps;
+
+  constructor(deps: ContainerPinsDeps) {
+    this.#deps = deps;
+  }
+
+  async add(ctx: Ctx, operation: string, { images, volumes }: DockerObjects): Promise<void> {
+    const all: Pinned[] = [...images.map((image) => ({ image })), ...volumes.map((volume) => ({ volume }))];
+    await forEachConcurrently(all, PARALLEL_PINS, async (pinned) => {
+      try {
+        if (await this.#isPrunable(ctx, pinned)) await this.#start(ctx, nameOf(operation, pinned), pinned);
+      } catch (err) {
+        ctx.log.warn({ operation, ...pinned, err }, 'cannot protect an image or a volume from prunes');
+      }
+    });
+    ctx.signal.throwIfAborted();
+  }
+
+  async removeOfVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void> {
+    for (const volume of volumes) await this.#remove(ctx, nameOf(operation, { volume }));
+  }
+
+  async removeAll(ctx: Ctx, operation: string): Promise<void> {
+    const { paths } = this.#deps;
+    const names = (await unlessMissing(readdir(paths.view(paths.pins)))) ?? [];
+    const own = names.filter((name) => name.startsWith(prefixOf(operation)));
+    await forEachConcurrently(own, PARALLEL_PINS, (name) => this.#remove(ctx, name));
+  }
+
+  /** A prune spares the volumes of other drivers, and local ones with options, such as mounts of NFS. */
+  async #isPrunable(ctx: Ctx, pinned: Pinned): Promise<boolean> {
+    const { engine } = this.#deps;
+    if ('image' in pinned) return (await engine.inspect(ctx, 'images', pinned.image)) !== null;
+    const volume = await engine.inspect(ctx, 'volumes', pinned.volume);
+    return volume?.Driver === 'local' && Object.keys(volume.Options).length === 0;
+  }
+
+  async #start(ctx: Ctx, name: string, pinned: Pinned): Promise<void> {
+    const { cluster, engine, paths } = this.#deps;
+    const directory = childOf(paths.pins, name);
+    const program = paths.view(path.join(directory, path.basename(PROGRAM)));
+    await mkdir(paths.view(directory), { recursive: true, mode: 0o700 });
+    if (!(await exists(program)))
+      await writeFileAtomic(program, await readFile(PROGRAM), { mode: 0o700, uid: 0, gid: 0 });
+    await engine.startPin(ctx, {
+      name,
+      command: [path.join(SPEC_DIRECTORY, path.basename(PROGRAM)), 'idle'],
+      labels: { [ROLE_LABEL]: 'pin', 'openebs.cluster': cluster },
+      binds: [{ source: directory, target: SPEC_DIRECTORY }],
+      pinned,
+    });
+  }
+
+  async #remove(ctx: Ctx, name: string): Promise<void> {
+    const { engine, paths } = this.#deps;
+    const directory = paths.view(childOf(paths.pins, name));
+    if (!(await exists(directory))) return;
+    await engine.removeContainer(ctx, name, 0);
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+function prefixOf(operation: string): string {
+  return `openebs-pin-${operation}-`;
+}
+
+/** The name of a volume can be too long for that of a directory. */
+function nameOf(operation: string, pinned: Pinned): string {
+  return prefixOf(operation) + createHash('sha256').update(JSON.stringify(pinned)).digest('hex').slice(0, 8);
+}

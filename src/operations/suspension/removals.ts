@@ -1,0 +1,73 @@
+/**
+ * Finds out why a suspended container is missing. A prune takes it only because the plugin has stopped it, so it
+ * must come back. After `docker rm`, `compose down` or `compose up`, it must not.
+ */
+import type { Ctx } from '../../context.js';
+import type { DockerClient } from '../../docker/client.js';
+import { isOneOff, networksOf, projectOf } from '../../docker/container-spec.js';
+import type { DockerEvent } from '../../docker/docker-event.js';
+import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
+import { labelsOf } from '../../docker/container-labels.js';
+
+/** forgotten: the engine has only its last 256 events, and none after a restart. undecided: ask again later. */
+export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
+
+/** A prune needs less time than this for one container. */
+const GAP_MS = 10_000;
+/** On a busy host, other removals may never leave such a gap. */
+const LONGEST_PRUNE_MS = 60_000;
+
+const NUMBER_LABEL = 'com.docker.compose.container-number';
+
+export async function findRemover(ctx: Ctx, engine: DockerClient, missing: SavedContainer): Promise<Remover> {
+  const nowMs = Date.now();
+  return removerOf(missing, await engine.pastEvents(ctx, { sinceMs: 1000, untilMs: nowMs + 1 }), nowMs);
+}
+
+/**
+ * The engine reports each removal in the same way. But a prune removes one container after the other, and then
+ * has an event of its own.
+ * @param events the oldest first
+ */
+export function removerOf(container: SavedContainer, events: readonly DockerEvent[], nowMs: number): Remover {
+  const is = (event: DockerEvent, what: string) => `${event.type} ${event.action}` === what;
+  const msOf = ({ timeNano }: DockerEvent) => Number(timeNano) / 1e6;
+  const removal = events.find((event) => is(event, 'container destroy') && event.actorId === container.id);
+  if (removal === undefined) return 'forgotten';
+  const networks = networksOf(container.spec);
+  let endMs = msOf(removal) + GAP_MS;
+  for (const event of events.slice(events.indexOf(removal) + 1)) {
+    if (msOf(event) > endMs) return 'user';
+    if (is(event, 'container prune')) return 'prune';
+    // That is `compose down`: `system prune` has finished with the containers before it removes a network.
+    if (is(event, 'network destroy') && networks.includes(event.attributes['name'] ?? '')) return 'user';
+    if (is(event, 'container destroy'))
+      endMs = Math.min(msOf(event) + GAP_MS, msOf(removal) + LONGEST_PRUNE_MS);
+  }
+  return nowMs > endMs ? 'user' : 'undecided';
+}
+
+/** True if another container has the name of a missing one, or its place in a Compose project. */
+export async function isReplaced(ctx: Ctx, engine: DockerClient, missing: SavedContainer): Promise<boolean> {
+  const { name, service, spec } = missing;
+  if ((await engine.inspect(ctx, 'containers', name)) !== null) return true;
+  // Compose gives a new container its final name only after it has removed the old one.
+  const number = labelsOf(spec)[NUMBER_LABEL];
+  if (number === undefined || isOneOff(spec)) return false;
+  const members = await savedMembersOf(ctx, engine, projectOf(spec));
+  return members.some((one) => one.service === service && labelsOf(one.spec)[NUMBER_LABEL] === number);
+}
+
+/** Returns the containers with the label of a project, except those of `compose run`. */
+export async function savedMembersOf(
+  ctx: Ctx,
+  engine: DockerClient,
+  project: string,
+): Promise<SavedContainer[]> {
+  const members: SavedContainer[] = [];
+  for (const id of await engine.labeledContainers(ctx, project)) {
+    const inspected = await engine.inspect(ctx, 'containers', id);
+    if (inspected !== null) members.push(saveContainer(inspected));
+  }
+  return members.filter(({ spec }) => !isOneOff(spec));
+}

@@ -1,0 +1,499 @@
+/**
+ * The containers that one operation has stopped on this host.
+ *
+ * INVARIANTS
+ * - The file has a container before anything happens to it, and until it runs again. Its image and its local
+ *   volumes are pinned for as long.
+ * - Each method finds out from the engine what is left to do. So an outdated file causes at most another stop
+ *   and start, and a full disk keeps no container from running.
+ * - No container is created without its image and all of its volumes: Docker would make empty ones.
+ * - If a container ran and does not run again, the record says why until a user has dealt with it.
+ */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { DockerClient } from '../../docker/client.js';
+import { networksOf, volumesOf } from '../../docker/container-spec.js';
+import { failureOf } from '../../docker/container-state.js';
+import { createNetworks, restoreContainer } from '../../docker/creation.js';
+import { disableRestarts, stopContainers } from '../../docker/lifecycle.js';
+import type { OwnEvents } from '../../docker/own-events.js';
+import {
+  inDependencyOrder,
+  isRunning,
+  observeNetwork,
+  type SavedContainer,
+  type SavedNetwork,
+  withNewIds,
+} from '../../docker/saved-container.js';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { sleep } from '../../lib/sleep.js';
+import { few } from '../../lib/text.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import {
+  EMPTY_RECORD,
+  type SuspendedContainer,
+  type SuspensionFiles,
+  type SuspensionRecord,
+} from './files.js';
+import { type DockerObjects, objectsOf, type Pins } from './pins.js';
+import { findRemover, isReplaced } from './removals.js';
+import { reconnect, restoreRestartPolicy, startInOrder } from './starting.js';
+
+export interface SuspensionDeps {
+  readonly engine: DockerClient;
+  readonly records: Pick<VolumeRecords, 'fetch'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+  readonly files: SuspensionFiles;
+  readonly pins: Pins;
+}
+
+export interface SuspendOptions {
+  /**
+   * The containers that lose their restart policy until they resume. A starting engine would otherwise start
+   * them: always with the policy `always`, and with `on-failure` if their stop has left an exit code.
+   */
+  readonly withoutRestart?: readonly SavedContainer[];
+  /**
+   * Says why the containers must not run from now on, and what users can do. They then stay stopped, however
+   * the operation ends, unless it resumes them itself.
+   */
+  readonly danger?: string | undefined;
+}
+
+/** How the containers have come back, in sentences for users. */
+export interface Resumption {
+  /** The containers that ran before, and do not run now. */
+  readonly problems: string[];
+  readonly notes: string[];
+}
+
+/** A container that starts much later would surprise its user, who may have moved its service meanwhile. */
+const MOST_FAILED_STARTS = 60;
+/** A prune can also take what the plugin has just created. */
+const MOST_PRUNED_STARTS = 5;
+const UNDECIDED_POLL_MS = 200;
+const FETCH_MS = 3000;
+
+/** Its caller lets only one method run at a time. */
+export class Suspension {
+  readonly #deps: SuspensionDeps;
+  readonly #operation: string;
+  #record: SuspensionRecord;
+  #hasFile: boolean;
+
+  /** @param record null for a new suspension */
+  constructor(deps: SuspensionDeps, operation: string, record: SuspensionRecord | null) {
+    this.#deps = deps;
+    this.#operation = operation;
+    this.#record = record ?? EMPTY_RECORD;
+    this.#hasFile = record !== null;
+  }
+
+  get record(): SuspensionRecord {
+    return this.#record;
+  }
+
+  /** False before the first change, and when nothing is left to do. */
+  get exists(): boolean {
+    return this.#hasFile;
+  }
+
+  /** Says why the plugin has given up on containers. */
+  get problems(): string[] {
+    const file = this.#deps.files.pathOf(this.#operation);
+    const sentences = this.#record.containers.flatMap(({ problem, state }) => {
+      if (problem === null) return [];
+      return state === 'kept' ? problem : `${problem}. The saved configuration is in ${file}`;
+    });
+    return [...new Set(sentences)];
+  }
+
+  /**
+   * Stops the containers, each after those that depend on it. For one that it has already, it keeps what it has
+   * saved at first. After an abort it begins no more stops, but waits for those in progress.
+   */
+  async suspend(
+    ctx: Ctx,
+    containers: readonly (SavedContainer | SuspendedContainer)[],
+    { withoutRestart = [], danger, volumes = [] }: SuspendOptions & { readonly volumes?: readonly string[] },
+  ): Promise<void> {
+    const { engine, pins } = this.#deps;
+    const before = this.#record;
+    const added = containers.map((container): SuspendedContainer => {
+      const known: SuspendedContainer = this.#find(container) ?? { ...AT_FIRST, ...container };
+      return {
+        ...known,
+        wasRunning: known.wasRunning || container.wasRunning,
+        isRestartOff: known.isRestartOff || withoutRestart.some(({ id }) => id === container.id),
+        failedStarts: 0,
+        problem: null,
+      };
+    });
+    const others = before.containers.filter(({ id, name }) =>
+      added.every((one) => one.id !== id && one.name !== name),
+    );
+    await this.#commit({
+      volumes: [...new Set([...before.volumes, ...volumes])],
+      containers: inDependencyOrder([...others, ...added]),
+      networks: await this.#withNetworksOf(ctx, added, before.networks),
+      isStopping: true,
+      danger: danger ?? before.danger,
+    });
+    try {
+      await pins.add(ctx, this.#operation, objectsOf(added.filter(({ wasRunning }) => wasRunning)));
+      await failPoint('before containers stop');
+      await disableRestarts(
+        ctx,
+        engine,
+        added.filter(({ isRestartOff }) => isRestartOff),
+      );
+      await stopContainers(ctx, engine, inDependencyOrder(added));
+    } catch (reason) {
+      // After a cancellation, `resume` must not stop those that still run.
+      if (ctx.signal.aborted) await this.#update(ctx, { isStopping: before.isStopping });
+      throw reason;
+    }
+    await this.#update(ctx, { isStopping: false });
+    const names = added.map(({ name }) => name);
+    ctx.log.info({ operation: this.#operation, containers: names }, 'suspended containers for an operation');
+  }
+
+  async pin(ctx: Ctx, objects: DockerObjects): Promise<void> {
+    // Without a record, nobody would remove the pins after a crash.
+    if (!this.#hasFile) await this.#commit({});
+    await this.#deps.pins.add(ctx, this.#operation, objects);
+  }
+
+  unpin(ctx: Ctx, volumes: readonly string[]): Promise<void> {
+    return this.#deps.pins.removeOfVolumes(ctx, this.#operation, volumes);
+  }
+
+  /** Returns the containers that `resume` would bring back. */
+  async containers(ctx: Ctx): Promise<SuspendedContainer[]> {
+    while ((await this.checkRemovals(ctx)).length > 0) await pause(ctx);
+    return this.#record.containers.filter(({ state }) => state !== 'removed');
+  }
+
+  /** Lets `resume` bring back these containers in place of the suspended ones, and create those that are missing. */
+  async replace(
+    ctx: Ctx,
+    successors: readonly SavedContainer[],
+    networks: readonly SavedNetwork[],
+  ): Promise<void> {
+    const containers = successors.map((one): SuspendedContainer => {
+      return { ...AT_FIRST, ...this.#find(one), ...one, state: 'toCreate' };
+    });
+    const known = [...this.#record.networks, ...networks];
+    await this.#commit({ containers, networks: await this.#withNetworksOf(ctx, containers, known) });
+    await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
+  }
+
+  /** Leaves these containers to somebody else. */
+  async forget(isForgotten: (container: SuspendedContainer) => boolean): Promise<void> {
+    if (!this.#record.containers.some(isForgotten)) return;
+    await this.#commit({ containers: this.#record.containers.filter((one) => !isForgotten(one)) });
+  }
+
+  async endDanger(ctx: Ctx): Promise<void> {
+    if (this.#record.danger !== null) await this.#update(ctx, { danger: null });
+  }
+
+  /**
+   * Records who has removed containers, while the engine still knows that.
+   * @returns the missing containers for which it is too early to tell
+   */
+  async checkRemovals(ctx: Ctx): Promise<SuspendedContainer[]> {
+    const { engine } = this.#deps;
+    const undecided: SuspendedContainer[] = [];
+    for (const container of this.#record.containers) {
+      const { id, name, problem, state, wasRunning } = container;
+      const mayBeOwn = state === 'creating' && problem === null;
+      if (state === 'removed' || mayBeOwn || (await engine.inspect(ctx, 'containers', id)) !== null) continue;
+      // A prune would have taken a stopped container without the operation, too.
+      if ((state === 'kept' && !wasRunning) || (await isReplaced(ctx, engine, container))) {
+        await this.#change(ctx, container, { state: 'removed' });
+        continue;
+      }
+      if (state !== 'kept') continue;
+      const remover = await findRemover(ctx, engine, container);
+      if (remover === 'undecided') undecided.push(container);
+      else if (remover === 'user') {
+        await this.#change(ctx, container, { state: 'removed' });
+        await this.#tell(
+          ctx,
+          name,
+          'drop',
+          `somebody has removed container ${name} meanwhile, so it stays removed`,
+        );
+      } else await this.#change(ctx, container, { state: 'toCreate', isPruned: true });
+    }
+    return undecided;
+  }
+
+  /**
+   * Lets the containers that ran run again, unless the record names a danger.
+   * @throws only if the engine does not answer
+   */
+  async resume(ctx: Ctx): Promise<Resumption> {
+    await this.#finishStops(ctx);
+    await this.#fetchVolumes(ctx);
+    const retried = new Map<string, string>();
+    const givenUp = new Set<string>();
+    for (;;) {
+      const undecided = await this.checkRemovals(ctx);
+      await this.#dropSettled(ctx);
+      const isDue = (one: SuspendedContainer) => one.problem === null && !retried.has(one.name);
+      const due = this.#record.containers.filter((one) => isDue(one) && !undecided.includes(one));
+      if (this.#record.danger !== null) await this.#leaveStopped(ctx, this.#record.danger, due);
+      else if (due.length > 0) await this.#bringBack(ctx, due, retried);
+      for (const problem of this.problems) givenUp.add(problem);
+      if (!this.#record.containers.some(isDue)) break;
+      if (undecided.length > 0) await pause(ctx);
+    }
+    const resumption = { problems: [...retried.values(), ...givenUp], notes: [...this.#record.notes] };
+    if (this.#record.containers.length === 0)
+      await this.end(ctx).catch((err: unknown) => {
+        ctx.log.warn({ operation: this.#operation, err }, 'cannot remove the pins of an operation: retrying');
+      });
+    return resumption;
+  }
+
+  /** Removes the pins and the record, and leaves the containers as they are. */
+  async end(ctx: Ctx): Promise<void> {
+    if (!this.#hasFile) return;
+    const { files, pins } = this.#deps;
+    await pins.removeAll(ctx, this.#operation);
+    await files.remove(this.#operation);
+    this.#record = EMPTY_RECORD;
+    this.#hasFile = false;
+  }
+
+  /** The engine goes on with a stop whose caller is gone. A start before its end would do nothing. */
+  async #finishStops(ctx: Ctx): Promise<void> {
+    if (!this.#record.isStopping) return;
+    await stopContainers(ctx, this.#deps.engine, this.#record.containers).catch((reason: unknown) => {
+      // A container that the engine refuses to stop must not keep the others from starting.
+      if (AppError.from(reason).code === 'unavailable' || ctx.signal.aborted) throw reason;
+    });
+    await this.#update(ctx, { isStopping: false });
+  }
+
+  /** A mount fails while the cache of this host still has the exclusive hold of the operation. */
+  async #fetchVolumes(caller: Ctx): Promise<void> {
+    const ctx = withDeadline(caller, FETCH_MS);
+    await Promise.allSettled(this.#record.volumes.map((name) => this.#deps.records.fetch(ctx, name)));
+  }
+
+  /** Drops the containers that a user has removed, or has started after the plugin gave up. */
+  async #dropSettled(ctx: Ctx): Promise<void> {
+    const { engine } = this.#deps;
+    const settled = this.#record.containers.filter(({ state }) => state === 'removed');
+    for (const container of this.#record.containers.filter(({ problem }) => problem !== null)) {
+      if (!isRunning(await engine.inspect(ctx, 'containers', container.id))) continue;
+      await restoreRestartPolicy(ctx, engine, container);
+      settled.push(container);
+    }
+    await this.#drop(ctx, settled);
+  }
+
+  async #leaveStopped(ctx: Ctx, danger: string, containers: readonly SuspendedContainer[]): Promise<void> {
+    const missed = containers.filter(({ state, wasRunning }) => wasRunning || state !== 'kept');
+    await this.#drop(
+      ctx,
+      containers.filter((one) => !missed.includes(one)),
+    );
+    const problem = `the plugin does not start ${few(
+      missed.map(({ name }) => name),
+      10,
+    )}: ${danger}`;
+    for (const container of missed) await this.#giveUp(ctx, container, problem);
+  }
+
+  /** @param retried gets a sentence for each container that is left to a later call, by its name */
+  async #bringBack(
+    ctx: Ctx,
+    due: readonly SuspendedContainer[],
+    retried: Map<string, string>,
+  ): Promise<void> {
+    const failures = new Map<string, AppError>();
+    const current = () => this.#record.containers.filter(({ name }) => due.some((one) => one.name === name));
+    const attempt = (name: string, work: Promise<void>) =>
+      work.catch((reason: unknown) => void failures.set(name, AppError.from(reason)));
+    await this.#restoreNetworks(ctx, due);
+    for (const { name } of due) await attempt(name, this.#prepare(ctx, name));
+    const prepared = current().filter(({ name }) => !failures.has(name));
+    await startInOrder(ctx, this.#deps.engine, prepared, attempt);
+    ctx.signal.throwIfAborted();
+    await this.#drop(
+      ctx,
+      current().filter(({ name }) => !failures.has(name)),
+    );
+    for (const container of current()) {
+      const error = failures.get(container.name);
+      if (error !== undefined) await this.#noteFailure(ctx, container, error, retried);
+    }
+  }
+
+  /** A network that cannot be created may belong to a Swarm, and return by itself. If not, the start says so. */
+  async #restoreNetworks(ctx: Ctx, containers: readonly SuspendedContainer[]): Promise<void> {
+    const { engine } = this.#deps;
+    const needing = containers.filter(({ state, wasRunning }) => wasRunning || state !== 'kept');
+    for (const network of this.#networksOf(needing))
+      if ((await engine.inspect(ctx, 'networks', network.name)) === null)
+        await createNetworks(ctx, { engine }, [network]).catch((err: unknown) => {
+          ctx.log.warn({ network: network.name, err }, 'cannot create the network of a container again');
+        });
+  }
+
+  /** Leaves the container stopped, but ready to start. */
+  async #prepare(ctx: Ctx, name: string): Promise<void> {
+    const { engine } = this.#deps;
+    // The creation of another container may have changed its spec.
+    const container = this.#record.containers.find((one) => one.name === name);
+    if (container === undefined) return;
+    if (container.state !== 'kept' && (await engine.inspect(ctx, 'containers', container.id)) === null)
+      return this.#create(ctx, container);
+    await restoreRestartPolicy(ctx, engine, container);
+    await reconnect(ctx, engine, container, this.#networksOf([container]));
+  }
+
+  async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {
+    const { engine, records } = this.#deps;
+    const { image, name, spec } = container;
+    if ((await engine.inspect(ctx, 'images', image.id)) === null)
+      throw new AppError('conflict', `it was removed, and so was its image ${image.reference}`);
+    for (const volume of volumesOf(spec))
+      if (
+        (await engine.inspect(ctx, 'volumes', volume)) === null &&
+        (await records.fetch(ctx, volume)) === null
+      )
+        throw new AppError('conflict', `it was removed, and so was its volume ${volume}`);
+    await this.#change(ctx, container, { state: 'creating' });
+    // The tag may mean a newer image by now. That is no reason to update the container, or to take the tag back.
+    const id = await restoreContainer(ctx, { engine, isTagKept: () => true }, container);
+    const newIds = new Map([[container.id, id]]);
+    const containers = this.#record.containers.map((one): SuspendedContainer => {
+      if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };
+      return { ...one, spec: withNewIds(one.spec, newIds) };
+    });
+    await this.#update(ctx, { containers });
+    if (container.isPruned) await this.#tell(ctx, name, 'recreate', describeRecreation(name));
+  }
+
+  async #noteFailure(
+    ctx: Ctx,
+    container: SuspendedContainer,
+    err: AppError,
+    retried: Map<string, string>,
+  ): Promise<void> {
+    const { id, name } = container;
+    const inspected = await this.#deps.engine.inspect(ctx, 'containers', id);
+    if (isRunning(inspected)) return this.#drop(ctx, [container]);
+    const failedStarts = container.failedStarts + 1;
+    await this.#change(
+      ctx,
+      container,
+      inspected === null ? { failedStarts } : { failedStarts, state: 'kept' },
+    );
+    const text = `container ${name} does not run: ${err.message.trim()}`;
+    const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
+    if (isPruned && failedStarts < MOST_PRUNED_STARTS) return;
+    // A volume, another container or the engine itself may be available a moment later.
+    const mayPass = failureOf(err.message) !== null || err.code === 'unavailable';
+    if (!mayPass || failedStarts >= MOST_FAILED_STARTS) {
+      const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
+      return this.#giveUp(ctx, container, `${text}. ${remedy}`);
+    }
+    ctx.log.warn({ container: name, err }, 'cannot resume a container: retrying');
+    retried.set(name, `${text}. The plugin retries for some minutes`);
+  }
+
+  async #lacksNetwork(ctx: Ctx, container: SuspendedContainer): Promise<boolean> {
+    for (const { name } of this.#networksOf([container]))
+      if ((await this.#deps.engine.inspect(ctx, 'networks', name)) === null) return true;
+    return false;
+  }
+
+  async #giveUp(ctx: Ctx, container: SuspendedContainer, problem: string): Promise<void> {
+    const { name } = container;
+    ctx.log.error({ operation: this.#operation, container: name }, problem);
+    this.#noteEvent(name, 'fail', problem);
+    await this.#change(ctx, container, { problem });
+  }
+
+  async #tell(ctx: Ctx, container: string, action: string, note: string): Promise<void> {
+    ctx.log.warn({ operation: this.#operation, container }, note);
+    this.#noteEvent(container, action, note);
+    await this.#update(ctx, { notes: [...new Set([...this.#record.notes, note])] });
+  }
+
+  #noteEvent(container: string, action: string, text: string): void {
+    const attributes = { operation: this.#operation, text };
+    this.#deps.events.note({ type: 'suspension', action, actorId: container, attributes });
+  }
+
+  #find({ id }: SavedContainer): SuspendedContainer | undefined {
+    return this.#record.containers.find((one) => one.id === id);
+  }
+
+  #networksOf(containers: readonly SavedContainer[]): SavedNetwork[] {
+    const keys = containers.flatMap(({ spec }) => networksOf(spec));
+    return this.#record.networks.filter(({ id, name }) => keys.includes(id) || keys.includes(name));
+  }
+
+  async #withNetworksOf(
+    ctx: Ctx,
+    containers: readonly SavedContainer[],
+    known: readonly SavedNetwork[],
+  ): Promise<SavedNetwork[]> {
+    const networks = new Map(known.map((one) => [one.name, one]));
+    for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
+      for (const one of await observeNetwork(ctx, this.#deps, key)) networks.set(one.name, one);
+    return [...networks.values()];
+  }
+
+  #change(ctx: Ctx, { id }: SuspendedContainer, changes: Partial<SuspendedContainer>): Promise<void> {
+    const containers = this.#record.containers.map((one) => (one.id === id ? { ...one, ...changes } : one));
+    return this.#update(ctx, { containers });
+  }
+
+  async #drop(ctx: Ctx, dropped: readonly SuspendedContainer[]): Promise<void> {
+    const containers = this.#record.containers.filter(({ id }) => dropped.every((one) => one.id !== id));
+    if (dropped.length > 0) await this.#update(ctx, { containers });
+  }
+
+  /** For a change that must not take effect unless the disk has it. */
+  async #commit(changes: Partial<SuspensionRecord>): Promise<void> {
+    const record = { ...this.#record, ...changes };
+    await this.#deps.files.write(this.#operation, record).catch((reason: unknown) => {
+      throw AppError.from(reason, 'internal', 'cannot record which containers it stops');
+    });
+    this.#record = record;
+    this.#hasFile = true;
+  }
+
+  /** For a change that the next process can find out again. */
+  async #update(ctx: Ctx, changes: Partial<SuspensionRecord>): Promise<void> {
+    this.#record = { ...this.#record, ...changes };
+    await this.#deps.files.write(this.#operation, this.#record).catch((err: unknown) => {
+      ctx.log.warn({ operation: this.#operation, err }, 'cannot update the record of suspended containers');
+    });
+  }
+}
+
+const AT_FIRST = {
+  state: 'kept',
+  isPruned: false,
+  isRestartOff: false,
+  failedStarts: 0,
+  problem: null,
+} as const;
+
+function describeRecreation(name: string): string {
+  return `a prune has removed container ${name} meanwhile: the plugin has created it again, without its logs and the files outside of its volumes`;
+}
+
+async function pause(ctx: Ctx): Promise<void> {
+  await sleep(UNDECIDED_POLL_MS, ctx.signal);
+  ctx.signal.throwIfAborted();
+}
