@@ -1,0 +1,69 @@
+/** The rows of this service in unit/operations/interruptions.test.ts. Host one stores `db`. */
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { onTestFinished } from 'vitest';
+import { BackupCluster } from '../../../fakes/backup-cluster.js';
+import { RestoreCluster } from '../../../fakes/restore-cluster.js';
+import { WatchCluster } from '../../../fakes/watch-cluster.js';
+import { type Row, sceneOf } from '../../../support/interruptions.js';
+
+async function startBackups(options: Record<string, string> = {}): Promise<BackupCluster> {
+  const cluster = await BackupCluster.start();
+  await cluster.create('one', 'db', 'data', options);
+  cluster.labels.set('app', { 'docker-volume-backup.stop-during-backup': 'true' });
+  return cluster;
+}
+
+async function startRestores(): Promise<RestoreCluster> {
+  const cluster = await RestoreCluster.start();
+  await cluster.create('one', 'db', 'newer');
+  await cluster.backUp({ name: 'db' });
+  return cluster;
+}
+
+export const rows: Row[] = [
+  {
+    kind: 'backup',
+    async prepare() {
+      const cluster = await startBackups();
+      return sceneOf(cluster, { node: 'two', complete: ['data'], begin: () => cluster.begin('db') });
+    },
+  },
+  {
+    kind: 'scheduled backup',
+    async prepare() {
+      const cluster = await startBackups({ backup: 'daily:2' });
+      const begin = () => cluster.checkSchedule('one', cluster.making('one').schedules);
+      return sceneOf(cluster, { node: 'one', complete: ['data'], begin });
+    },
+  },
+  {
+    kind: 'restore',
+    async prepare() {
+      const cluster = await startRestores();
+      const begin = () => cluster.beginRestore('db --restart');
+      return sceneOf(cluster, { node: 'one', complete: ['saved', 'newer'], begin });
+    },
+  },
+  {
+    kind: 'extraction',
+    async prepare() {
+      const cluster = await startRestores();
+      const directory = realpathSync(mkdtempSync(join(tmpdir(), 'restore-')));
+      onTestFinished(() => {
+        rmSync(directory, { recursive: true });
+      });
+      const begin = () => cluster.beginRestore(`db --to ${directory}/new`);
+      return sceneOf(cluster, { node: 'one', complete: ['newer'], begin });
+    },
+  },
+  {
+    kind: 'verification',
+    async prepare() {
+      const cluster = await WatchCluster.withVolume();
+      await cluster.backUp();
+      return sceneOf(cluster, { node: 'one', complete: ['data'], begin: () => cluster.beginVerification() });
+    },
+  },
+];

@@ -1,0 +1,117 @@
+/** The rows of this service in unit/operations/interruptions.test.ts. Host one runs the project. */
+import { onTestFinished, vi } from 'vitest';
+import { ProjectCluster } from '../../../fakes/project-cluster.js';
+import { type ComposeFile, configurationOf, type ProjectHost } from '../../../fakes/project-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import type { Row, Scene, SceneHost } from '../../../support/interruptions.js';
+
+const web = { image: 'web:1', dependsOn: 'db' };
+const first: ComposeFile = { db: { image: 'db:1', binds: ['data:/data'] }, web };
+const second: ComposeFile = { db: { image: 'db:2', binds: ['data:/data'] }, web };
+
+/** Each version of the database understands only its own data, which is its name. */
+async function start(): Promise<ProjectCluster> {
+  const cluster = await ProjectCluster.start();
+  const { one } = cluster;
+  for (const image of ['db:1', 'web:1']) one.pull(image, '');
+  await one.createVolume('data', 'db:1');
+  await one.up(first);
+  cluster.files.one.set('/srv/shop/compose.yaml', 'services');
+  return cluster;
+}
+
+function sceneOf(cluster: ProjectCluster, begin: Scene['begin']): Scene {
+  const hostOf = (shop: ProjectHost): SceneHost => ({
+    host: shop.host,
+    plugin: () => shop.process,
+    restart: () => shop.start(),
+  });
+  return {
+    hosts: [hostOf(cluster.one), hostOf(cluster.two)],
+    begin,
+    findDamage(name, { engine }) {
+      const data = cluster.one.contents.get('data');
+      if (cluster.doubleStarts.length > 0) return Promise.resolve('both hosts');
+      const isRight = name !== 'shop-db' || engine.containers.get(name)?.spec.Image === data;
+      return Promise.resolve(isRight ? null : `the data of ${data ?? ''}`);
+    },
+  };
+}
+
+/** Lets the wait of a snapshot for Compose run out. */
+function skipWaits(): void {
+  if (vi.isMockFunction(performance.now)) return;
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  const mock = vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
+  onTestFinished(() => {
+    mock.mockRestore();
+  });
+}
+
+export const rows: Row[] = [
+  {
+    kind: 'project snapshot',
+    async prepare() {
+      const cluster = await start();
+      const { one } = cluster;
+      one.isInstant = false;
+      one.pull('db:2', '');
+      skipWaits();
+      const update = {
+        project: 'shop',
+        starts: ['db', 'web'],
+        recreatesAll: true,
+        keep: 5,
+        maxHoldMs: 30_000,
+      };
+      return sceneOf(cluster, () =>
+        one.service.prepareUpdate(ctx, { ...update, configuration: configurationOf(second) }),
+      );
+    },
+  },
+  {
+    kind: 'project rollback',
+    async prepare() {
+      const cluster = await start();
+      const { one } = cluster;
+      await one.service.snapshot(ctx, {
+        project: 'shop',
+        name: 'good',
+        configuration: configurationOf(first),
+      });
+      await one.settled();
+      one.pull('db:2', '');
+      await one.up(second);
+      one.contents.set('data', 'db:2');
+      const rollBack = async () => {
+        const request = { project: 'shop', snapshot: 'good', configuration: configurationOf(second) };
+        await one.service.confirmFiles(ctx, 'shop', (await one.service.rollBack(ctx, request)).operation);
+      };
+      return {
+        ...sceneOf(cluster, rollBack),
+        // The newer containers must not run on the older data, so a cancellation can come too late for them.
+        followAdvice: (result) => (result.includes('rolled back already') ? rollBack() : Promise.resolve()),
+      };
+    },
+  },
+  {
+    kind: 'project move',
+    async prepare() {
+      const cluster = await start();
+      return sceneOf(cluster, () =>
+        cluster.moves('one').begin(ctx, { project: 'shop', node: 'two', force: false }),
+      );
+    },
+  },
+  {
+    kind: 'volume gathering',
+    async prepare() {
+      const cluster = await start();
+      await cluster.storeOn('data', 'two');
+      return sceneOf(cluster, () =>
+        cluster.moves('one').begin(ctx, { project: 'shop', node: 'one', force: false }),
+      );
+    },
+  },
+];
