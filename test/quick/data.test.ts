@@ -17,6 +17,7 @@ import {
   startIdle,
   startProductHost,
 } from '../support/product.js';
+import { expectResumed, PRUNE_ALL, startPrunable, whileSuspended } from '../support/prunes.js';
 
 let host: LabHost;
 let repository: LocalRepository;
@@ -41,6 +42,14 @@ test('a volume in use is backed up with its dump, plain restic reads it, and it 
   await openebsOk(host, 'backup restore db --as copy');
   expect(await runOn(host, 'copy', 'cat /data/dump')).toBe('order');
   await expectNoBackupRemains(host);
+});
+
+test('a container that a backup has stopped runs again after a prune of everything', async () => {
+  await createVolume(host, 'shop', { size: '64M' });
+  await startPrunable(host, 'shop', '--label', 'docker-volume-backup.stop-during-backup=true');
+  const { notes } = await whileSuspended(host, backUp(host, 'shop'), PRUNE_ALL);
+  expect(notes).toEqual([expect.stringContaining('a prune has removed container app')]);
+  await expectResumed(host);
 });
 
 test('a local volume is imported under its name, and its original stays', async () => {

@@ -9,6 +9,7 @@ import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import { createVolume, inside, NO_TRASH, runOn, startIdle, tryOn } from '../../support/product.js';
+import { expectResumed, PRUNE_ALL, startPrunable, whileSuspended } from '../../support/prunes.js';
 import { POOLS } from '../../support/snapshots.js';
 
 /** The hole is larger than the volume. */
@@ -63,6 +64,18 @@ test('restores owners, links, attributes and holes, into a new volume and over o
   await host.ok('rm', '-f', 'app');
   await openebsOk(host, `snapshot rollback ${kept!}`);
   expect(await runOn(host, 'db', 'cat /data/sparse')).toBe('x');
+});
+
+test('starts a container again that a prune takes during its restore', async () => {
+  await createVolume(host, 'pruned', { size: '64M' });
+  await runOn(host, 'pruned', 'echo saved > /data/note');
+  await openebsOk(host, 'backup create pruned');
+  await startPrunable(host, 'pruned');
+  await inside(host, 'app', 'echo newer > /data/note');
+  await whileSuspended(host, openebsOk(host, 'backup restore pruned --restart'), PRUNE_ALL);
+  await expectResumed(host);
+  expect(await inside(host, 'app', 'cat /data/note')).toBe('saved');
+  await host.shellOk('docker rm -fv app slow; docker volume rm pruned');
 });
 
 test('restores some files, and follows no link that is in their way', async () => {

@@ -7,6 +7,7 @@ import { closeAll, GRACE, initCluster, joinCluster } from '../../support/forming
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { createVolume, inside, runOn, startIdle, startProductHost, statusOf } from '../../support/product.js';
+import { expectResumed, PRUNE_ALL, startPrunable, whileSuspended } from '../../support/prunes.js';
 import { checkedMib, seed } from '../../support/resize.js';
 import { POOLS, snapshotsOf } from '../../support/snapshots.js';
 
@@ -20,6 +21,17 @@ beforeAll(async () => {
 });
 
 afterAll(() => closeAll([old, stays]));
+
+test('a drain starts a container again that a prune takes during the move of its volume', async () => {
+  await createVolume(old, 'pruned', { size: '64M' });
+  await startPrunable(old, 'pruned');
+  await inside(old, 'app', 'echo order > /data/note');
+  await whileSuspended(old, openebsOk(stays, 'node drain old --move --restart'), PRUNE_ALL);
+  await expectResumed(old);
+  expect(await inside(old, 'app', 'cat /data/note')).toBe('order');
+  await old.shellOk('docker rm -fv app slow');
+  await openebsOk(stays, 'node drain old --undo');
+});
 
 test('a drain moves what is free, says what is left, goes on after a kill and a reboot, and lets the host leave', async () => {
   for (const name of ['db', 'wiki']) {

@@ -25,9 +25,8 @@ afterEach(async () => {
     docker ps -aq --filter ancestor=lab | xargs -r docker rm -fv
     docker volume ls -q | xargs -r docker volume rm
     docker network prune -f; rm -f ${cliFolder}/docker-compose`);
-  expect(
-    await host.shellOk('find /var/lib/openebs/populating /var/lib/openebs/imports -type f || true'),
-  ).toBe('');
+  const findLeft = 'find /var/lib/openebs/populating /var/lib/openebs/suspensions -type f || true';
+  await waitFor('the import has left no file', async () => (await host.shellOk(findLeft)) === '');
 });
 
 const typed = (text: string) => blockOf('import', text).replace('sudo docker openebs ', '').trim();
@@ -260,7 +259,7 @@ const points: FailPoint[] = [
   'after import has set the original aside',
   'after import has removed a container',
   'after import has removed the local volume',
-  'after project has created a container',
+  'after a container was recreated',
 ];
 
 it.each(points)('finishes if the plugin is killed %s', async (point) => {
@@ -334,13 +333,17 @@ it('finishes if the power fails while a job has the local volume', async () => {
   await expectImported();
 });
 
-it('brings back a container that a prune takes while it is stopped', async () => {
-  await startCounting();
-  await importUntil('after import: comparing the files');
-  await host.ok('rm', 'app');
-  disarm(host);
-  await expectImported();
-});
+it.each<FailPoint>(['after a container has stopped', 'after import: comparing the files'])(
+  'keeps the original, and brings back the container, if prunes come between two jobs %s',
+  async (point) => {
+    await startCounting();
+    await importUntil(point);
+    await host.ok('container', 'prune', '-f');
+    await pruneVolumes();
+    disarm(host);
+    await expectImported();
+  },
+);
 
 it('lets no container start while the original is aside, and puts it back after a cancellation', async () => {
   await startCounting();

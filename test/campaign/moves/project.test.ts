@@ -186,7 +186,7 @@ withCompose(
 );
 
 withCompose('a move goes on after the plugin was killed between two stops', async () => {
-  await killAt(one, 'after project has stopped a container', () => move(one, two));
+  await killAt(one, 'after a container has stopped', () => move(one, two));
   await untilNothingRuns(one);
   await expectOnlyOn(two);
 });

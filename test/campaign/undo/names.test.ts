@@ -6,8 +6,8 @@ import { openEngine } from '../../../src/docker/engine-call.js';
 import { HttpDockerClient } from '../../../src/docker/http-client.js';
 import { writeTar } from '../../../src/docker/tar.js';
 import { createLog } from '../../../src/log.js';
-import { createNetworks, restoreContainer } from '../../../src/services/projects/replacement.js';
-import { saveContainer } from '../../../src/services/projects/saved-container.js';
+import { createNetworks, restoreContainer } from '../../../src/docker/creation.js';
+import { saveContainer } from '../../../src/docker/saved-container.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

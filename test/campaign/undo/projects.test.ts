@@ -252,7 +252,7 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   };
   const rollBack = () => shop.run('docker openebs project rollback shop');
 
-  for (const point of ['after child has begun', 'after project has created a container'] as const) {
+  for (const point of ['after child has begun', 'after a container was recreated'] as const) {
     await update();
     await killAt(host, point, rollBack);
     expect([await inspectAll(), await readData(), shop.read('.env')]).toEqual([

@@ -7,6 +7,13 @@ import { arm, disarm, hasFired, killAt } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { askAdmin, createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
+import {
+  expectResumed,
+  PRUNE_ALL,
+  PRUNE_NETWORKS,
+  startPrunable,
+  whileSuspended,
+} from '../../support/prunes.js';
 import { checkedMib, resize, seed } from '../../support/resize.js';
 import { POOLS } from '../../support/snapshots.js';
 import { useTwoHosts } from './two-hosts.js';
@@ -158,4 +165,29 @@ test.each([
   expect(await untilEnded()).toBe(state);
   await untilRunning(storing, 'app');
   expect(await inside(storing, 'app', 'cat /data/v')).toBe(content);
+});
+
+test.each([
+  ['everything', PRUNE_ALL],
+  ['its network', PRUNE_NETWORKS],
+])('starts the container of another host after a prune of %s', async (_what, prune) => {
+  await createChanged('pruned');
+  await startPrunable(other, 'pruned');
+  await whileSuspended(other, openebsOk(storing, 'snapshot rollback pruned@first --restart'), prune);
+  await expectResumed(other);
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
+});
+
+test('exits with 1, and keeps a problem in the status, if a prune takes a container and its image', async () => {
+  await createChanged('gone');
+  await startPrunable(storing, 'gone');
+  const removePins = 'docker ps -q --filter label=openebs.role=pin | xargs docker rm -f';
+  const command = openebs(storing, 'snapshot rollback gone@first --restart');
+  const { code, stderr } = await whileSuspended(storing, command, `${removePins}; ${PRUNE_ALL}`);
+  const problem = 'container app does not run: it was removed, and so was its image prunable';
+  expect([code, stderr]).toEqual([1, expect.stringContaining(problem)]);
+  const status = async () => (await openebs(storing, 'status')).stdout.replaceAll(/\s+/g, ' ');
+  expect(await status()).toContain(problem);
+  await storing.shellOk('rm /var/lib/openebs/suspensions/*.json');
+  await waitFor('the problem is dismissed', async () => !(await status()).includes(problem));
 });

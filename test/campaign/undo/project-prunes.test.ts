@@ -1,0 +1,120 @@
+/** What users and their scheduled prunes do to a project while an operation has stopped it. */
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { withCli } from '../../support/cli.js';
+import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
+import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { inside, NO_TRASH } from '../../support/product.js';
+import { buildPrunableImage, expectNoPins, PRUNE_ALL } from '../../support/prunes.js';
+
+let host: LabHost;
+let shop: ComposeProject;
+
+function writeFile(version: number): void {
+  const labels = { prunable: 'yes' };
+  const db = {
+    image: 'prunable',
+    restart: 'always',
+    depends_on: ['undo'],
+    environment: { VERSION: version },
+    volumes: ['data:/data', 'cache:/cache'],
+  };
+  shop.write('compose.yaml', {
+    services: { undo: { provider: { type: 'openebs' } }, db },
+    networks: { default: { labels } },
+    volumes: { data: { driver: 'openebs', driver_opts: { size: '64M' } }, cache: { labels } },
+  });
+}
+
+const inDb = (script: string) => inside(host, 'shop-db-1', script);
+const stateOfDb = () =>
+  host.ok('inspect', '-f', '{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}', 'shop-db-1');
+
+/** Runs a command, and a script while its operation has stopped the project. */
+async function meanwhile(command: string, act: () => Promise<unknown>) {
+  arm(host, { action: 'wait', point: 'after a container has stopped' });
+  const running = shop.try(command);
+  await waitFor('the project is stopped', () => hasFired(host));
+  await act();
+  disarm(host);
+  return running;
+}
+
+const untilIdle = () =>
+  waitFor(
+    'no operation runs',
+    async () => !(await shop.run('docker openebs operation ls')).includes('running'),
+    {
+      timeoutMs: LONG_WAIT_MS,
+      ignoreErrors: true,
+    },
+  );
+
+describe.skipIf(whyNoConda !== null)('a suspended project', () => {
+  beforeAll(async () => {
+    host = await startCrashHost({ name: 'prunes', bootScript: withCli() }, { ...NO_TRASH, CLUSTER: 'none' });
+    await installCompose(host, '5.5.1');
+    await buildPrunableImage(host);
+    shop = new ComposeProject(host, 'srv');
+  });
+
+  beforeEach(async () => {
+    writeFile(1);
+    await shop.run('docker compose up -d');
+    await inDb('echo old > /data/word; echo kept > /cache/word; sync');
+    await shop.run('docker openebs project snapshot shop good --yes');
+    await inDb('echo new > /data/word');
+  });
+
+  afterEach(async () => {
+    await untilIdle();
+    await expectNoPins(host);
+    await shop.run(`docker openebs project ls shop -q | xargs -r docker openebs project rm shop
+      docker compose down -v`);
+  });
+
+  afterAll(() => host.close());
+
+  it('is rolled back although a prune takes all that it can', async () => {
+    const result = await meanwhile('docker openebs project rollback shop good', () => shop.run(PRUNE_ALL));
+    expect(result).toMatchObject({ code: 0 });
+    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
+      'true always',
+      'old\nkept',
+    ]);
+  });
+
+  it('runs once after an update during whose snapshot a prune has removed it', async () => {
+    writeFile(2);
+    await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
+    await untilIdle();
+    expect((await shop.containers()).split('\n')).toHaveLength(1);
+    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
+      'true always',
+      'new\nkept',
+    ]);
+  });
+
+  it('stays away after "compose down"', async () => {
+    const rollback = 'docker openebs snapshot rollback --restart shop_data@good';
+    const { code, stdout } = await meanwhile(rollback, () => shop.run('docker compose down'));
+    expect([code, stdout]).toEqual([0, expect.stringContaining('shop-db-1 meanwhile, so it stays removed')]);
+    expect(await shop.containers()).toBe('');
+  });
+
+  it('keeps its image and its local volume through a power failure and a prune', async () => {
+    arm(host, { action: 'wait', point: 'after a container has stopped' });
+    void shop.try('docker openebs snapshot rollback --restart shop_data@good').catch(() => undefined);
+    await waitFor('the project is stopped', () => hasFired(host));
+    await shop.run('docker container prune --force --filter label=prunable; sync');
+    await host.reboot();
+    await shop.run(PRUNE_ALL);
+    await untilIdle();
+    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
+      'true always',
+      'old\nkept',
+    ]);
+  });
+});
