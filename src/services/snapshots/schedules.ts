@@ -51,7 +51,7 @@ export class SnapshotSchedules implements Schedule {
     return volumes.filter((volume) => this.#isScheduled(volume)).map(({ name }) => name);
   }
 
-  /** Only the store knows whether a snapshot is due. Once an hour is enough to ask: each period begins with one. */
+  /** Only the pool knows whether a snapshot is due. Once an hour is enough to ask: each period begins with one. */
   dueRun(name: string): DueRun | null {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || !this.#isScheduled(volume)) return null;
