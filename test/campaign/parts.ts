@@ -119,6 +119,7 @@ export const parts: readonly Part[] = [
           'cluster-api/clients',
           'cluster-api/one-engine',
           'undo/built',
+          'undo/engine',
           'ceph/registry',
         ],
       },

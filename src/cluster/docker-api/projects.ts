@@ -180,7 +180,7 @@ export class ProjectLocator {
   async #list(ctx: Ctx, collection: 'networks' | 'volumes', filters: Filters, waitsIfBusy: boolean) {
     const { found, missing } = await this.#proxy.listAll(ctx, collection, filters, { waitsIfBusy });
     // A volume has only its name.
-    const idOf = (one: Network | Volume) => asText(one['Id'] ?? one.Name);
+    const idOf = ({ Id, Name }: Network | Volume) => asText(Id ?? Name);
     const hosts = found.map(({ host, value }) => ({ host, ids: value.map(idOf) }));
     return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
   }
