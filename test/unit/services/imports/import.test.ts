@@ -538,7 +538,7 @@ it('copies nothing if the given schedule would take no snapshot of the files', a
     .mockResolvedValue({ isInstant: false, copyBytes: GIB, holdMs: 5000 });
   const { error } = await end(host, importVolume(host, { options: { snapshots: 'daily:7' } }));
   expect(error).toContain('a schedule would take no snapshot of volume shop_db');
-  expect(estimate).toHaveBeenCalledWith('default', 'db'.length);
+  expect(estimate).toHaveBeenCalledWith('db'.length);
   await expectUnchanged(host);
 });
 

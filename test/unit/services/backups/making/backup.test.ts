@@ -238,7 +238,7 @@ it('saves the volumes and then fails if a file of their project cannot be read',
   for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
   cluster.unreadable.add('/srv/shop/.env');
   await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow(
-    'not those of project shop: cannot read /srv/shop/.env (Permission denied)',
+    'not those of project shop: cannot read /srv/shop/.env completely',
   );
   expect(cluster.contents()).toEqual(['db: first']);
   await expectNothingLeft(cluster);
