@@ -1,7 +1,7 @@
 /** The rows of test/unit/operations/interruptions.test.ts. Each service has its own in its folder of tests. */
 import type { ContainerSpec } from '../../src/docker/shapes.js';
-import type { Node } from '../fakes/snapshot-cluster.js';
-import type { UndoCluster } from '../fakes/undo-cluster.js';
+import type { Node } from '../fakes/services/snapshots/snapshot-cluster.js';
+import type { UndoCluster } from '../fakes/services/snapshots/undo-cluster.js';
 import { ctx, type VolumeHost, type VolumeProcess } from '../fakes/volume-host.js';
 
 /** One kind of operation, with containers that run beside it. */

@@ -18,7 +18,7 @@ import { createEngine } from '../../../src/docker/engine.js';
 import { readPackedImage } from '../../../src/docker/own-image.js';
 import type { Link } from '../../../src/cluster/link/link.js';
 import { createLog } from '../../../src/log.js';
-import { fakeRepository } from '../../fakes/restic.js';
+import { fakeRepository } from '../../fakes/services/backups/restic.js';
 import {
   addRepository,
   type BackupServer,

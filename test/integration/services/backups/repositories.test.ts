@@ -27,7 +27,7 @@ import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { fakeRepositories, fakeRepository, FakeRestic } from '../../../fakes/restic.js';
+import { fakeRepositories, fakeRepository, FakeRestic } from '../../../fakes/services/backups/restic.js';
 import { stub } from '../../../support/stub.js';
 import { backupKeys, type BackupDefaultRecord } from '../../../../src/services/backups/records.js';
 

@@ -3,9 +3,9 @@ import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { BackupCluster } from '../../../fakes/backup-cluster.js';
-import { RestoreCluster } from '../../../fakes/restore-cluster.js';
-import { WatchCluster } from '../../../fakes/watch-cluster.js';
+import { BackupCluster } from '../../../fakes/services/backups/backup-cluster.js';
+import { RestoreCluster } from '../../../fakes/services/backups/restore-cluster.js';
+import { WatchCluster } from '../../../fakes/services/backups/watch-cluster.js';
 import { type Row, sceneOf } from '../../../support/interruptions.js';
 
 async function startBackups(options: Record<string, string> = {}): Promise<BackupCluster> {

@@ -19,7 +19,7 @@ import { AppError } from '../../../../src/errors.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import { createLog } from '../../../../src/log.js';
-import { fakeRepository } from '../../../fakes/restic.js';
+import { fakeRepository } from '../../../fakes/services/backups/restic.js';
 import { stub } from '../../../support/stub.js';
 import { Retries } from '../../../../src/services/backups/restic/retries.js';
 

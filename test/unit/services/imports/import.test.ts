@@ -7,7 +7,7 @@ import type { BegunImport, VolumeImportRequest } from '../../../../src/services/
 import { chooseSize } from '../../../../src/services/imports/plan.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject } from '../../../../src/lib/json.js';
-import { directoryOf, ImportHost } from '../../../fakes/import-host.js';
+import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
 import { DISK_BYTES } from '../../../fakes/pool.js';
 import { ctx } from '../../../fakes/volume-host.js';
 

@@ -1,5 +1,5 @@
 /** The row of this service in unit/operations/interruptions.test.ts. */
-import { directoryOf, ImportHost } from '../../../fakes/import-host.js';
+import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { hostsOf, prunableSpec, type Row } from '../../../support/interruptions.js';
 

@@ -13,9 +13,9 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { withSwitchedReplicas } from '../../../../src/volumes/records/moving.js';
 import { storingNode, withActiveReplica } from '../../../../src/volumes/records/volume.js';
-import { MoveCluster } from '../../../fakes/move-cluster.js';
-import type { PluginParts } from '../../../fakes/snapshot-cluster.js';
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
+import type { PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const VOLUMES = ['db', 'mail', 'wiki'];

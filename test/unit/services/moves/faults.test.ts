@@ -7,8 +7,8 @@ import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
-import { MoveCluster } from '../../../fakes/move-cluster.js';
-import type { Node } from '../../../fakes/snapshot-cluster.js';
+import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
+import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };

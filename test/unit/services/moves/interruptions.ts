@@ -1,6 +1,6 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. Host one stores `db`, and uses it. */
 import { createNodeRequests } from '../../../../src/cluster/requests/nodes.js';
-import { MoveCluster } from '../../../fakes/move-cluster.js';
+import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { type Row, sceneOf } from '../../../support/interruptions.js';
 

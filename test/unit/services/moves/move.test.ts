@@ -4,7 +4,7 @@ import { COPIED } from '../../../../src/services/moves/moves.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { newOperationRecord } from '../../../../src/cluster/state/operation-record.js';
 import { records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
-import { MoveCluster } from '../../../fakes/move-cluster.js';
+import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 let cluster: MoveCluster;

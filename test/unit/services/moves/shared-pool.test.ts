@@ -6,9 +6,9 @@ import { relieveLostHosts } from '../../../../src/operations/lost-hosts.js';
 import { rejectUnlessRoom } from '../../../../src/operations/populating/space.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
-import { SharedMoveCluster } from '../../../fakes/shared-move-cluster.js';
+import { SharedMoveCluster } from '../../../fakes/services/moves/shared-move-cluster.js';
 import { SHARED_POOL } from '../../../fakes/shared-pool.js';
-import { type Node, NODES } from '../../../fakes/snapshot-cluster.js';
+import { type Node, NODES } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 

@@ -14,8 +14,8 @@ import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/pro
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { containerShape } from '../../../../src/docker/shapes.js';
-import { LARGE, type Node, ProjectCluster } from '../../../fakes/project-cluster.js';
-import { type ComposeFile, configurationOf } from '../../../fakes/project-host.js';
+import { LARGE, type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
+import { type ComposeFile, configurationOf } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 

@@ -3,8 +3,8 @@ import { expect, it, vi } from 'vitest';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
 import { updateVolume } from '../../../../src/volumes/requests/update.js';
-import type { Node } from '../../../fakes/snapshot-cluster.js';
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 

@@ -1,5 +1,5 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. */
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { type Row, sceneOf } from '../../../support/interruptions.js';
 

@@ -14,8 +14,8 @@ import {
 } from '../../../../src/operations/populating/populating-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { type OperationRecord, records } from '../../../../src/cluster/state/records.js';
-import { NODES, type PluginParts } from '../../../fakes/snapshot-cluster.js';
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import { NODES, type PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 class PopulatingCluster extends UndoCluster {

@@ -7,8 +7,8 @@ import { beginResize } from '../../../../src/operations/resize.js';
 import { PREPARED, type RollbackRequest } from '../../../../src/services/snapshots/rollbacks.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { Room } from '../../../../src/volumes/space/snapshot-space.js';
-import type { Node } from '../../../fakes/snapshot-cluster.js';
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 

@@ -5,7 +5,7 @@ import type { Documents } from '../../../../src/cli/status/finding.js';
 import { snapshotFindings } from '../../../../src/services/snapshots/cli/status.js';
 import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import { VolumeUse } from '../../../../src/volumes/space/volume-use.js';
-import { UndoCluster } from '../../../fakes/undo-cluster.js';
+import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import type { EventStreamStats } from '../../../../src/docker/event-stream.js';

@@ -6,7 +6,7 @@ import type { SnapshotRequest } from '../../../../src/services/snapshots/snapsho
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { ShortageError } from '../../../../src/volumes/space/snapshot-space.js';
-import { type Node, NODES, SnapshotCluster } from '../../../fakes/snapshot-cluster.js';
+import { type Node, NODES, SnapshotCluster } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';

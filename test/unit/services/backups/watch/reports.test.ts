@@ -6,7 +6,7 @@ import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';
 import { startPingServer } from '../../../../fakes/ping-server.js';
 import { ctx } from '../../../../fakes/volume-host.js';
-import { WatchCluster } from '../../../../fakes/watch-cluster.js';
+import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
 import { stub } from '../../../../support/stub.js';
 import { readingFrom } from '../../../../../src/registrator/metric-group.js';
 import { backupMetrics } from '../../../../../src/services/backups/metrics.js';

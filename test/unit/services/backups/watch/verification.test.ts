@@ -5,7 +5,7 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
-import { WatchCluster } from '../../../../fakes/watch-cluster.js';
+import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
 
 const GIB = 2 ** 30;

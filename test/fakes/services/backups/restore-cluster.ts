@@ -1,29 +1,29 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
-import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/services/backups/format.js';
-import type { Repository, Restored, RestoreRequest } from '../../src/services/backups/restic/restic.js';
+import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
+import type { Repository, Restored, RestoreRequest } from '../../../../src/services/backups/restic/restic.js';
 import {
   beginRequestShape,
   restoreRequestShape,
-} from '../../src/services/backups/restore/restore-requests.js';
-import { Restores } from '../../src/services/backups/restore/restores.js';
-import { Notifications } from '../../src/cluster/notifications/notifications.js';
-import { Reports } from '../../src/services/backups/watch/reports.js';
-import { adminClientOf, type Engine } from '../../src/cli/clients.js';
-import { parseCommandLine } from '../../src/cli/command-line/parser.js';
-import type { CommandContext, Output } from '../../src/cli/command.js';
-import type { Ctx } from '../../src/context.js';
-import type { Job } from '../../src/dataplane/jobs/jobs.js';
-import type { VolumeMetadata } from '../../src/docker/client.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
-import { commandTable } from '../support/commands.js';
-import { stub } from '../support/stub.js';
+} from '../../../../src/services/backups/restore/restore-requests.js';
+import { Restores } from '../../../../src/services/backups/restore/restores.js';
+import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
+import { Reports } from '../../../../src/services/backups/watch/reports.js';
+import { adminClientOf, type Engine } from '../../../../src/cli/clients.js';
+import { parseCommandLine } from '../../../../src/cli/command-line/parser.js';
+import type { CommandContext, Output } from '../../../../src/cli/command.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { Job } from '../../../../src/dataplane/jobs/jobs.js';
+import type { VolumeMetadata } from '../../../../src/docker/client.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
+import { commandTable } from '../../../support/commands.js';
+import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
-import type { Node, PluginParts } from './snapshot-cluster.js';
-import { UndoCluster } from './undo-cluster.js';
-import { ctx, type Extensions } from './volume-host.js';
-import { volumeExtension } from '../../src/services/backups/volume-extension.js';
-import { clusterExtension } from '../../src/services/backups/records.js';
+import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../snapshots/undo-cluster.js';
+import { ctx, type Extensions } from '../../volume-host.js';
+import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
+import { clusterExtension } from '../../../../src/services/backups/records.js';
 
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';

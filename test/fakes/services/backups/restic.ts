@@ -1,8 +1,8 @@
-/** restic and its repositories in memory. Several hosts of a test can share one. It passes contract/restic-contract.ts. */
+/** restic and its repositories in memory. Several hosts of a test can share one. It passes contract/services/backups/restic-contract.ts. */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
-import type { Backup } from '../../src/services/backups/format.js';
-import { chooseRepository, type Repositories } from '../../src/services/backups/repositories/repositories.js';
+import type { Backup } from '../../../../src/services/backups/format.js';
+import { chooseRepository, type Repositories } from '../../../../src/services/backups/repositories/repositories.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -13,14 +13,14 @@ import {
   type Restic,
   type Restored,
   type RestoreRequest,
-} from '../../src/services/backups/restic/restic.js';
-import type { Ctx } from '../../src/context.js';
-import { AppError } from '../../src/errors.js';
-import { repositoryRecord } from '../../src/services/backups/repositories/repository-record.js';
-import type { State } from '../../src/cluster/state/state.js';
-import type { KnownVolumes } from '../../src/volumes/records/known-volumes.js';
-import { eventually } from '../support/eventually.js';
-import { backupKeys, knownRepositoryNames } from '../../src/services/backups/records.js';
+} from '../../../../src/services/backups/restic/restic.js';
+import type { Ctx } from '../../../../src/context.js';
+import { AppError } from '../../../../src/errors.js';
+import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
+import type { State } from '../../../../src/cluster/state/state.js';
+import type { KnownVolumes } from '../../../../src/volumes/records/known-volumes.js';
+import { eventually } from '../../../support/eventually.js';
+import { backupKeys, knownRepositoryNames } from '../../../../src/services/backups/records.js';
 
 /** The files of a volume: contents by paths that begin with `/`. */
 export type FakeFiles = Readonly<Record<string, string>>;

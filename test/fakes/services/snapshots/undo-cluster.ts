@@ -1,24 +1,24 @@
 /** Two hosts in memory that take snapshots, roll back and clone. Each has an engine with containers that mount volumes. */
 import { mkdirSync } from 'node:fs';
 import { vi } from 'vitest';
-import type { Ctx } from '../../src/context.js';
-import type { ContainerSpec } from '../../src/docker/shapes.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import { resizeKind } from '../../src/operations/resize.js';
-import { serveSuspensions } from '../../src/operations/suspension/operation-containers.js';
-import { serveVolumeUsers, VolumeUsers } from '../../src/operations/volume-users.js';
-import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
-import { startUndo, type Undo } from '../../src/services/snapshots/undo.js';
-import { keys } from '../../src/cluster/state/keys.js';
-import { type OperationRecord, records, type VolumeRecord } from '../../src/cluster/state/records.js';
-import type { VolumeDeps } from '../../src/volumes/deps.js';
-import type { FakeContainer } from './memory-engine.js';
-import { MountingEngine } from './mounting-engine.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { ContainerSpec } from '../../../../src/docker/shapes.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import { resizeKind } from '../../../../src/operations/resize.js';
+import { serveSuspensions } from '../../../../src/operations/suspension/operation-containers.js';
+import { serveVolumeUsers, VolumeUsers } from '../../../../src/operations/volume-users.js';
+import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
+import { startUndo, type Undo } from '../../../../src/services/snapshots/undo.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { type OperationRecord, records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import type { FakeContainer } from '../../memory-engine.js';
+import { MountingEngine } from '../../mounting-engine.js';
 import { type Node, NODES, type PluginParts, SnapshotCluster } from './snapshot-cluster.js';
-import { ctx } from './volume-host.js';
-import { RollbackReplicas } from '../../src/operations/rollback-replicas.js';
-import { HostPopulator } from '../../src/operations/populating/host-populator.js';
-import type { Populator } from '../../src/operations/populating/populator.js';
+import { ctx } from '../../volume-host.js';
+import { RollbackReplicas } from '../../../../src/operations/rollback-replicas.js';
+import { HostPopulator } from '../../../../src/operations/populating/host-populator.js';
+import type { Populator } from '../../../../src/operations/populating/populator.js';
 
 /** What the plugin of a host has beyond a `SnapshotPlugin`. */
 export interface UndoPlugin extends Undo, Pick<PluginParts, 'link'> {

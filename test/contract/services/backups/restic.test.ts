@@ -1,6 +1,6 @@
 /** The fake restic passes the suite of the real one. */
-import { fakeRepository, FakeRestic } from '../fakes/restic.js';
-import { ctx } from '../fakes/volume-host.js';
+import { fakeRepository, FakeRestic } from '../../../fakes/services/backups/restic.js';
+import { ctx } from '../../../fakes/volume-host.js';
 import { describeRestic } from './restic-contract.js';
 
 describeRestic('in memory', ctx, () => {

@@ -1,25 +1,25 @@
 /** Two hosts in memory that take snapshots, with a link between them. Each can use the volumes that the other stores. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { onTestFinished } from 'vitest';
-import type { Ctx } from '../../src/context.js';
-import type { OwnEvent } from '../../src/docker/own-events.js';
-import { AppError } from '../../src/errors.js';
-import { unlessAborted } from '../../src/lib/sleep.js';
-import type { Link, OnProgress, RequestRoute } from '../../src/cluster/link/link.js';
-import { decodeValue, encodeValue } from '../../src/cluster/link/protocol.js';
-import { Routes } from '../../src/cluster/link/routes.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import { type Schedule, ScheduleQueue } from '../../src/operations/schedules.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { OwnEvent } from '../../../../src/docker/own-events.js';
+import { AppError } from '../../../../src/errors.js';
+import { unlessAborted } from '../../../../src/lib/sleep.js';
+import type { Link, OnProgress, RequestRoute } from '../../../../src/cluster/link/link.js';
+import { decodeValue, encodeValue } from '../../../../src/cluster/link/protocol.js';
+import { Routes } from '../../../../src/cluster/link/routes.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import { type Schedule, ScheduleQueue } from '../../../../src/operations/schedules.js';
 import {
   type BuiltSnapshots,
   buildSnapshots,
   type SnapshotParts,
-} from '../../src/services/snapshots/build.js';
-import { keys } from '../../src/cluster/state/keys.js';
-import { records } from '../../src/cluster/state/records.js';
-import type { VolumeDeps } from '../../src/volumes/deps.js';
-import { stub } from '../support/stub.js';
-import { createMemoryState } from './memory-state.js';
+} from '../../../../src/services/snapshots/build.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { records } from '../../../../src/cluster/state/records.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import { stub } from '../../../support/stub.js';
+import { createMemoryState } from '../../memory-state.js';
 import {
   createVolumeHost,
   ctx,
@@ -27,9 +27,9 @@ import {
   type VolumeHost,
   type VolumeProcess,
   type Extensions,
-} from './volume-host.js';
-import { SnapshotChanges } from '../../src/volumes/snapshot-changes.js';
-import { volumeExtension } from '../../src/services/snapshots/volume-extension.js';
+} from '../../volume-host.js';
+import { SnapshotChanges } from '../../../../src/volumes/snapshot-changes.js';
+import { volumeExtension } from '../../../../src/services/snapshots/volume-extension.js';
 
 export const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];

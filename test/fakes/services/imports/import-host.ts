@@ -1,17 +1,17 @@
 /** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
-import type { Ctx } from '../../src/context.js';
-import type { VolumeMetadata } from '../../src/docker/client.js';
-import type { Collection } from '../../src/docker/shapes.js';
-import { AppError } from '../../src/errors.js';
-import type { Directories } from '../../src/services/imports/directories.js';
-import { Imports } from '../../src/services/imports/imports.js';
-import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { VolumeMetadata } from '../../../../src/docker/client.js';
+import type { Collection } from '../../../../src/docker/shapes.js';
+import { AppError } from '../../../../src/errors.js';
+import type { Directories } from '../../../../src/services/imports/directories.js';
+import { Imports } from '../../../../src/services/imports/imports.js';
+import { asList, asObject, asText, type JsonObject } from '../../../../src/lib/json.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
-import { type FakeContainer, MemoryEngine } from './memory-engine.js';
-import type { PluginParts } from './snapshot-cluster.js';
-import { UndoCluster } from './undo-cluster.js';
+import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
+import type { PluginParts } from '../snapshots/snapshot-cluster.js';
+import { UndoCluster } from '../snapshots/undo-cluster.js';
 
 export const directoryOf = (volume: string): string => `/docker/volumes/${volume}/_data`;
 

@@ -1,22 +1,22 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
-import { type Backup, VOLUME_FILE } from '../../src/services/backups/format.js';
-import { type BackupWatch, buildBackupWatch } from '../../src/services/backups/watch/build.js';
-import { Notifications } from '../../src/cluster/notifications/notifications.js';
-import type { VerificationRequest } from '../../src/services/backups/watch/verification.js';
-import { backupFindings } from '../../src/services/backups/cli/status.js';
-import type { Ctx } from '../../src/context.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import type { BuiltSnapshots } from '../../src/services/snapshots/build.js';
-import { keys } from '../../src/cluster/state/keys.js';
-import { type OperationRecord, records } from '../../src/cluster/state/records.js';
-import { updateVolume } from '../../src/volumes/requests/update.js';
+import { type Backup, VOLUME_FILE } from '../../../../src/services/backups/format.js';
+import { type BackupWatch, buildBackupWatch } from '../../../../src/services/backups/watch/build.js';
+import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
+import type { VerificationRequest } from '../../../../src/services/backups/watch/verification.js';
+import { backupFindings } from '../../../../src/services/backups/cli/status.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import { type OperationRecord, records } from '../../../../src/cluster/state/records.js';
+import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
-import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
-import { DISK_BYTES } from './pool.js';
-import { UndoCluster } from './undo-cluster.js';
-import { ctx, type Extensions } from './volume-host.js';
-import { volumeExtension } from '../../src/services/backups/volume-extension.js';
-import { clusterExtension } from '../../src/services/backups/records.js';
+import { type Node, NODES, type PluginParts } from '../snapshots/snapshot-cluster.js';
+import { DISK_BYTES } from '../../pool.js';
+import { UndoCluster } from '../snapshots/undo-cluster.js';
+import { ctx, type Extensions } from '../../volume-host.js';
+import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
+import { clusterExtension } from '../../../../src/services/backups/records.js';
 
 export class WatchCluster extends UndoCluster {
   readonly restic = new FakeRestic();

@@ -1,7 +1,7 @@
 /** What `Directories` must do for an import. See directories.test.ts for the adapters that pass it. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { Ctx } from '../../src/context.js';
-import type { Copying, Directories } from '../../src/services/imports/directories.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { Copying, Directories } from '../../../../src/services/imports/directories.js';
 
 /** A host on which each directory has one file with a text, or no file if the text is empty. */
 export interface DirectoriesUnderTest {

@@ -2,30 +2,30 @@
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { Snapshot } from '../../src/dataplane/pools/snapshots.js';
-import { AppError } from '../../src/errors.js';
-import { labelsOf, PROJECT_LABEL } from '../../src/docker/container-labels.js';
-import type { OperationKind } from '../../src/operations/operation.js';
-import type { Operations } from '../../src/operations/operations.js';
-import type { ProjectDeps } from '../../src/services/projects/deps.js';
-import { ManifestFiles } from '../../src/services/projects/manifest-files.js';
-import type { Configuration } from '../../src/services/projects/manifest.js';
-import { ProjectService } from '../../src/services/projects/project-service.js';
-import { HASH_LABEL } from '../../src/docker/saved-container.js';
-import type { OperationRecord } from '../../src/cluster/state/records.js';
-import type { VolumeDeps } from '../../src/volumes/deps.js';
-import { ShortageError } from '../../src/volumes/space/snapshot-space.js';
-import { stub } from '../support/stub.js';
-import { MemoryEngine } from './memory-engine.js';
+import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
+import { AppError } from '../../../../src/errors.js';
+import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
+import type { OperationKind } from '../../../../src/operations/operation.js';
+import type { Operations } from '../../../../src/operations/operations.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
+import { ManifestFiles } from '../../../../src/services/projects/manifest-files.js';
+import type { Configuration } from '../../../../src/services/projects/manifest.js';
+import { ProjectService } from '../../../../src/services/projects/project-service.js';
+import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
+import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import { ShortageError } from '../../../../src/volumes/space/snapshot-space.js';
+import { stub } from '../../../support/stub.js';
+import { MemoryEngine } from '../../memory-engine.js';
 import {
   createVolumeHost,
   ctx,
   type SharedCluster,
   type VolumeHost,
   type VolumeProcess,
-} from './volume-host.js';
-import type { OwnEvent } from '../../src/docker/own-events.js';
-import { PREPARED } from '../../src/services/snapshots/rollbacks.js';
+} from '../../volume-host.js';
+import type { OwnEvent } from '../../../../src/docker/own-events.js';
+import { PREPARED } from '../../../../src/services/snapshots/rollbacks.js';
 
 /** A service in the Compose file of `shop`. */
 export interface FakeService {

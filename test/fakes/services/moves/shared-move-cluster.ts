@@ -1,11 +1,11 @@
 /** Two hosts in memory that have a shared pool beside their own ones. */
-import { keys } from '../../src/cluster/state/keys.js';
-import type { VolumeDeps } from '../../src/volumes/deps.js';
-import type { World } from './data-plane.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import type { World } from '../../data-plane.js';
 import { MoveCluster } from './move-cluster.js';
-import { FakeSharedPool } from './shared-pool.js';
-import { type Node, NODES } from './snapshot-cluster.js';
-import { ctx } from './volume-host.js';
+import { FakeSharedPool } from '../../shared-pool.js';
+import { type Node, NODES } from '../snapshots/snapshot-cluster.js';
+import { ctx } from '../../volume-host.js';
 
 export class SharedMoveCluster extends MoveCluster {
   readonly pool = new FakeSharedPool();
