@@ -58,7 +58,7 @@ export const TARGETS: readonly Target[] = [
   { sources: ['services/backups/restore/choice.ts'], tests: ['unit/services/backups/restore'] },
   {
     sources: ['services/backups/restic/allowed-repositories.ts'],
-    tests: ['unit/services/backups/restic', 'integration/repositories'],
+    tests: ['unit/services/backups/restic', 'integration/services/backups/repositories'],
   },
   {
     sources: ['lib/sharp-drops.ts'],

@@ -157,7 +157,7 @@ export interface BackupWatchRouteDeps {
   readonly ctx: Ctx;
   readonly notifications: Pick<Notifications, 'list' | 'set' | 'remove'>;
   readonly integrity: Pick<Integrity, 'repair'>;
-  readonly verifications: Pick<Verifications, 'begin'>;
+  readonly verifications: Verifications;
 }
 
 export function backupWatchRoutes({ ctx, integrity, notifications, verifications }: BackupWatchRouteDeps) {

@@ -14,7 +14,7 @@ export interface ImportDeps extends Pick<
 > {
   readonly engine: DockerClient;
   readonly populator: Populator;
-  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
+  readonly operations: Operations;
   readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;

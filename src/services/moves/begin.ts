@@ -11,9 +11,11 @@ import { isAt, type Place } from '../../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { reservedError } from '../../volumes/volume-errors.js';
-import { moveKind, type MoveKindDeps, moveShape } from './move.js';
+import { type MoveParameters, moveShape } from './move.js';
 import { MOVE, type MoveRequest } from './moves.js';
 import { settleRoute } from './remains.js';
+import type { MoveDeps } from './deps.js';
+import type { OperationKind } from '../../operations/operation.js';
 
 /** What the user has said about the new place. */
 interface RequestedPlace {
@@ -31,7 +33,8 @@ interface Way {
 /** Implements `Moves.begin`. */
 export async function beginMove(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
+  kind: OperationKind<MoveParameters>,
   request: MoveRequest,
 ): Promise<OperationRecord | null> {
   const { operations, records, users } = deps;
@@ -50,7 +53,7 @@ export async function beginMove(
   const { from, to } = way;
   if (parent?.step === undefined) await users.check(ctx, [volume], restart);
   const parameters = { from, to, restart };
-  return operations.begin(ctx, moveKind(deps), {
+  return operations.begin(ctx, kind, {
     subject: name,
     volumes: [name],
     node: from.node,
@@ -62,7 +65,7 @@ export async function beginMove(
 /** Returns null if the volume is there already. */
 async function chooseWay(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
   volume: VolumeRecord,
   requested: RequestedPlace,
 ): Promise<Way | null> {
@@ -86,7 +89,7 @@ function completePlace({ node, pool }: RequestedPlace, from: Place): RequestedPl
 /** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
 async function chooseSharedWay(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
   volume: VolumeRecord,
   requested: RequestedPlace,
 ): Promise<Way | null> {
@@ -118,7 +121,7 @@ async function chooseSharedWay(
   return way;
 }
 
-function rejectHostOfSharedPool({ pools }: MoveKindDeps, { node, pool }: RequestedPlace): void {
+function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedPlace): void {
   if (node === undefined || pool === undefined || pools.of(pool).hasHost) return;
   throw new AppError(
     'invalid_argument',
@@ -126,7 +129,7 @@ function rejectHostOfSharedPool({ pools }: MoveKindDeps, { node, pool }: Request
   );
 }
 
-function findNode({ records }: MoveKindDeps, name: string): string {
+function findNode({ records }: MoveDeps, name: string): string {
   const nameOf = records.nodeNames();
   const nodes = records.nodes();
   const found =
@@ -142,7 +145,7 @@ function findNode({ records }: MoveKindDeps, name: string): string {
  */
 async function findRunning(
   ctx: Ctx,
-  { operations, records }: MoveKindDeps,
+  { operations, records }: MoveDeps,
   { volume: name, parent }: MoveRequest,
   requested: RequestedPlace,
 ): Promise<OperationRecord | undefined> {
@@ -160,11 +163,7 @@ async function findRunning(
   throw reservedError(name, { operation: id, kind, node, hold: 'none' }, records.nodeName(node), 'conflict');
 }
 
-function rejectIfUnavailable(
-  { liveness, node: here, records }: MoveKindDeps,
-  name: string,
-  node: string,
-): void {
+function rejectIfUnavailable({ liveness, node: here, records }: MoveDeps, name: string, node: string): void {
   if (node === here || (records.isOfCluster(node) && !isUnavailable(liveness, node))) return;
   const text = `cannot move volume ${name}: its data is on host ${records.nodeName(node)}, which is unavailable. Bring that host back`;
   throw new AppError('unavailable', text);
@@ -172,7 +171,7 @@ function rejectIfUnavailable(
 
 async function rejectUnlessPoolExists(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
   name: string,
   { node, pool }: Place,
 ): Promise<void> {
@@ -189,7 +188,7 @@ async function rejectUnlessPoolExists(
 /** Lets the scheduler choose the new host, or check the one that the user has named. */
 async function chooseHost(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
   volume: VolumeRecord,
   { node, pool }: RequestedPlace & Pick<Place, 'pool'>,
 ): Promise<string> {
@@ -211,7 +210,7 @@ async function chooseHost(
 }
 
 /** A thin volume can be larger than any pool, so what its files use counts, if a host has measured that. */
-function neededBytes({ records }: MoveKindDeps, volume: VolumeRecord): number {
+function neededBytes({ records }: MoveDeps, volume: VolumeRecord): number {
   const { sizeBytes } = activeReplica(volume);
   const reports = records.nodeRecords().flatMap(({ spaces }) => spaces?.[volume.id] ?? []);
   const newest = reports.toSorted((one, other) => one.epoch - other.epoch).at(-1);

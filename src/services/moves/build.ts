@@ -23,6 +23,6 @@ export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
   remains.follow(life);
   servePasses(life, deps, remains);
   serveFlushes(life, deps);
-  const moving = { ...deps, departures: new Departures(deps) };
-  return { begin: (ctx, request) => beginMove(ctx, moving, request), kind: moveKind(moving), remains };
+  const kind = moveKind(deps, new Departures(deps));
+  return { begin: (ctx, request) => beginMove(ctx, deps, kind, request), kind, remains };
 }

@@ -29,8 +29,8 @@ type OfVolumes =
 export interface MoveDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly link: Link;
   readonly users: VolumeUsers;
-  readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'lockAndConverge'>;
-  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
+  readonly work: VolumeWork;
+  readonly operations: Operations;
   readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }

@@ -31,7 +31,7 @@ export interface DrainDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range'>;
   readonly records: VolumeRecords;
-  readonly operations: Pick<Operations, 'begin' | 'running' | 'runningOf' | 'awaitEnd'>;
+  readonly operations: Operations;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly failoverAfterMs: number;
   readonly inventory: Pick<Inventory, 'read'>;

@@ -27,11 +27,6 @@ import type { MoveDeps } from './deps.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './remains.js';
 
-/** What the steps of a move work with. */
-export interface MoveKindDeps extends MoveDeps {
-  readonly departures: Departures;
-}
-
 const placeShape = z.object({
   node: z.string(),
   pool: z.string().regex(poolPattern),
@@ -59,7 +54,7 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
-export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
+export function moveKind(deps: MoveDeps, departures: Departures): OperationKind<MoveParameters> {
   return {
     name: MOVE,
     isForAnyHost: true,
@@ -69,19 +64,19 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
       {
         name: 'copying the data',
         retry: retryPass(firstPassTimeoutMs(deps)),
-        run: (ctx, move) => copy(ctx, deps, move),
+        run: (ctx, move) => copy(ctx, deps, departures, move),
       },
-      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, move) },
+      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, departures, move) },
       {
         name: 'copying the changes',
         retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => deps.departures.copyLast(ctx, departureOf(deps, move)),
+        run: (ctx, move) => departures.copyLast(ctx, departureOf(deps, move)),
       },
       {
         name: 'switching to the new place',
         isPointOfNoReturn: true,
         retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => deps.departures.switchOver(ctx, departureOf(deps, move)),
+        run: (ctx, move) => departures.switchOver(ctx, departureOf(deps, move)),
       },
       {
         name: 'finishing',
@@ -93,7 +88,7 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
         },
       },
     ],
-    undo: (ctx, move) => undo(ctx, deps, move),
+    undo: (ctx, move) => undo(ctx, deps, departures, move),
   };
 }
 
@@ -139,8 +134,8 @@ function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
 }
 
 /** If no container may be stopped, none may start either. Then one pass is enough. */
-async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, records } = deps;
+async function copy(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+  const { records } = deps;
   const { from, restart, to } = move.parameters;
   const departure = { ...departureOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
   const volume = await departures.read(ctx, departure);
@@ -149,12 +144,12 @@ async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
     isAt(activeReplica(now), from) ? withDestination(withController(now, from.node), to) : now,
   );
   if (restart || move.parent?.step !== undefined) return departures.copyLive(ctx, departure);
-  await takeVolume(ctx, deps, move);
+  await takeVolume(ctx, deps, departures, move);
   await departures.copyLast(ctx, departure);
 }
 
-async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, users } = deps;
+async function takeVolume(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+  const { users } = deps;
   if ((await departures.read(ctx, departureOf(deps, move))) === null) return;
   await move.awaitParent(ctx);
   await users.takeVolumes(ctx, move, {
@@ -163,7 +158,7 @@ async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<voi
   });
 }
 
-async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+async function finish(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
   const { events, records } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
@@ -185,7 +180,7 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
  * Lets the storing plan accept the data (volumes/storing/cutover.ts).
  * @throws `conflict` if the data is missing; CutoverError after any other failure of that plan
  */
-async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
   const { records, snapshotChanges, work } = deps;
   const { to } = move.parameters;
   const { name } = volumeOf(move);
@@ -204,8 +199,8 @@ async function awaitCutover(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<v
   throw new CutoverError('unavailable', text, { cause: failure });
 }
 
-async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, records } = deps;
+async function undo(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+  const { records } = deps;
   const key = volumeOf(move);
   departures.forget(move.id);
   const volume = await records.fetchRecord(ctx, key.name);
@@ -229,7 +224,7 @@ function describePlace({ records }: MoveDeps, { node, pool, isShared }: Place): 
 /** Lets a host delete what it no longer needs of the volume. Returns false if that host has to do it later. */
 async function settleOn(
   ctx: Ctx,
-  deps: MoveKindDeps,
+  deps: MoveDeps,
   { node, pool, isShared }: Place,
   move: Move,
 ): Promise<boolean> {

@@ -18,7 +18,7 @@ export interface SnapshotRouteDeps {
   readonly ctx: Ctx;
   readonly snapshots: SnapshotService;
   readonly rollbacks: Rollbacks;
-  readonly operations: Pick<Operations, 'awaitEnd'>;
+  readonly operations: Operations;
 }
 
 /** A snapshot, with the name of its volume. */

@@ -35,7 +35,7 @@ export interface CloneDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'pools' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
 > {
-  readonly work: Pick<VolumeWork, 'lockAndConverge'>;
+  readonly work: VolumeWork;
   readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
   readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;

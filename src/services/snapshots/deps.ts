@@ -22,9 +22,9 @@ type OfVolumes =
 /** The parts of this host. */
 export interface SnapshotDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly link: Pick<LinkCalls, 'request'>;
-  readonly spaces: Pick<SpaceReports, 'of'>;
-  readonly work: Pick<VolumeWork, 'locks'>;
-  readonly operations: Pick<Operations, 'begin'>;
+  readonly spaces: SpaceReports;
+  readonly work: VolumeWork;
+  readonly operations: Operations;
   readonly snapshotChanges: SnapshotChanges;
   readonly events: Pick<OwnEvents, 'note'>;
 }

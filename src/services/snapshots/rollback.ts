@@ -31,7 +31,7 @@ import type { SnapshotService } from './snapshot-service.js';
 
 /** What a rollback works with. */
 export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
-  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
+  readonly operations: Operations;
   readonly snapshots: Pick<SnapshotService, 'list'>;
   readonly users: VolumeUsers;
   readonly replicas: RollbackReplicas;

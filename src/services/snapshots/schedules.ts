@@ -31,7 +31,7 @@ import { snapshotFields, type SnapshotFields } from './volume-fields.js';
 /** What the schedules work with. */
 export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly snapshots: SnapshotService;
-  readonly operations: Pick<Operations, 'running' | 'awaitEnd'>;
+  readonly operations: Operations;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 

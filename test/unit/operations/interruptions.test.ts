@@ -17,11 +17,10 @@ import { keys } from '../../../src/cluster/state/keys.js';
 import { records } from '../../../src/cluster/state/records.js';
 import { hasCode } from '../../../src/errors.js';
 import { beginResize, resizeKind } from '../../../src/operations/resize.js';
-import { loadServices } from '../../../src/services/list.js';
+import { loadServices, loadPlugins } from '../../../src/services/list.js';
 import { UndoCluster } from '../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type Row, type Scene, type SceneHost, sceneOf } from '../../support/interruptions.js';
-import { loadPlugins } from '../../support/services.js';
 
 const resize: Row = {
   kind: 'resize',

@@ -48,7 +48,7 @@ import { summaryOf, backupFields } from '../volume-fields.js';
 /** What restores work with. */
 export interface RestoreDeps
   extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'extensions' | 'link'> {
-  readonly operations: Pick<Operations, 'begin' | 'running'>;
+  readonly operations: Operations;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
   readonly notifications: Pick<Notifications, 'noteFormer'>;

@@ -19,8 +19,8 @@ import { summaryOf } from '../volume-fields.js';
 
 /** What the schedules work with. */
 export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
-  readonly verifications: Pick<Verifications, 'begin'>;
-  readonly operations: Pick<Operations, 'awaitEnd'>;
+  readonly verifications: Verifications;
+  readonly operations: Operations;
   readonly reports: Pick<Reports, 'verificationFailed'>;
 }
 

@@ -45,7 +45,7 @@ export interface VerificationDeps {
   /** This host. */
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly operations: Pick<Operations, 'begin' | 'runningOf'>;
+  readonly operations: Operations;
   readonly pools: Pools;
   readonly populator: Populator;
   readonly repositories: Pick<Repositories, 'get'>;

@@ -12,6 +12,7 @@ import type { SendingDeps } from '../sending/deps.js';
 import type { Finding } from '../sending/findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';
 import { surveyHost, surveyOwnHost } from '../sending/survey.js';
+import type { ProjectDeps } from '../deps.js';
 
 /** The name of the kind of operation. */
 export const PROJECT_MOVE = 'project move';
@@ -20,7 +21,7 @@ export const PROJECT_MOVE = 'project move';
 export const PROJECT_GATHERING = 'volume gathering';
 
 /** What the moves of projects need. */
-export interface MoveDeps extends SendingDeps {
+export interface MoveDeps extends ProjectDeps, SendingDeps {
   readonly moves: Moves;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */

@@ -4,7 +4,10 @@ import type { ProjectDeps } from '../deps.js';
 import type { ProjectHosts } from './project-hosts.js';
 
 /** The parts that all files of this folder use. */
-export interface SendingDeps extends ProjectDeps {
+export interface SendingDeps extends Pick<
+  ProjectDeps,
+  'node' | 'engine' | 'files' | 'records' | 'liveness' | 'operations' | 'events'
+> {
   readonly hosts: ProjectHosts;
   readonly link: Pick<LinkCalls, 'request' | 'stream'>;
   /** Waits until the disk of this host has a file or a small directory. */

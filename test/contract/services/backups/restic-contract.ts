@@ -1,7 +1,11 @@
 /** What `Restic` must do. restic.test.ts runs it with the fake, and campaign/backups/restic-contract.test.ts with the real program. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
-import { type Repository, RepositoryError, type Restic } from '../../../../src/services/backups/restic/restic.js';
+import {
+  type Repository,
+  RepositoryError,
+  type Restic,
+} from '../../../../src/services/backups/restic/restic.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { FakeFiles } from '../../../fakes/services/backups/restic.js';
 

@@ -2,7 +2,10 @@
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
 import type { Backup } from '../../../../src/services/backups/format.js';
-import { chooseRepository, type Repositories } from '../../../../src/services/backups/repositories/repositories.js';
+import {
+  chooseRepository,
+  type Repositories,
+} from '../../../../src/services/backups/repositories/repositories.js';
 import {
   type BackupEntry,
   type BackupRequest,

@@ -1,11 +1,13 @@
 /** The undo of a move can run late, when the volume already belongs to another operation. */
 import { expect, it } from 'vitest';
 import type { Link } from '../../../../src/cluster/link/link.js';
-import { moveKind, type MoveKindDeps, type Move } from '../../../../src/services/moves/move.js';
+import { moveKind, type Move } from '../../../../src/services/moves/move.js';
 import type { Reservation, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { BareHost, DB, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import type { MoveDeps } from '../../../../src/services/moves/deps.js';
+import type { Departures } from '../../../../src/services/moves/departures.js';
 
 const own: Reservation = { operation: 'move', kind: 'move', node: 'one', hold: 'exclusive' };
 const replicas: VolumeRecord['replicas'] = [
@@ -31,7 +33,7 @@ async function undoWith(reservation: Reservation | undefined) {
       return Promise.resolve([]);
     },
   });
-  const departures = stub<MoveKindDeps['departures']>({ forget: () => undefined });
+  const departures = stub<Departures>({ forget: () => undefined });
   const move = stub<Move>({
     id: own.operation,
     volumes: [DB],
@@ -44,7 +46,7 @@ async function undoWith(reservation: Reservation | undefined) {
     checkpoint: () => ({ nodes: [] }),
     hold: (_ctx, hold) => Promise.resolve(void effects.push(`hold ${hold}`)),
   });
-  await moveKind(stub<MoveKindDeps>({ ...host.deps, departures, link })).undo?.(ctx, move);
+  await moveKind(stub<MoveDeps>({ ...host.deps, link }), departures).undo?.(ctx, move);
   return { effects, hosts: (await host.volume())?.replicas.map(({ node }) => node) };
 }
 

@@ -8,7 +8,7 @@ testUntrustedFields({
   records: {},
   kinds: {
     'src/services/moves/drain.ts': [createDrains(stub({})).kind],
-    'src/services/moves/move.ts': [moveKind(stub({}))],
+    'src/services/moves/move.ts': [moveKind(stub({}), stub({}))],
   },
   harmless: {},
 });

@@ -1,7 +1,11 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. Host one runs the project. */
 import { onTestFinished, vi } from 'vitest';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
-import { type ComposeFile, configurationOf, type ProjectHost } from '../../../fakes/services/projects/project-host.js';
+import {
+  type ComposeFile,
+  configurationOf,
+  type ProjectHost,
+} from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import type { Row, Scene, SceneHost } from '../../../support/interruptions.js';
 

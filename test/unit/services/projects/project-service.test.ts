@@ -15,7 +15,11 @@ import type {
 import { HANDOVER } from '../../../../src/services/projects/snapshot-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
-import { type ComposeFile, configurationOf, ProjectHost } from '../../../fakes/services/projects/project-host.js';
+import {
+  type ComposeFile,
+  configurationOf,
+  ProjectHost,
+} from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 

@@ -10,6 +10,7 @@ import { type OperationRecord, records, type VolumeRecord } from '../../../../sr
 import { BareHost, DB, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import type { Operations } from '../../../../src/operations/operations.js';
 
 const scheduled = (changes: Partial<VolumeRecord> = {}) =>
   volumeIs({ snapshotSchedule: 'monthly:1', ...changes });
@@ -32,10 +33,10 @@ async function deletedByCheck(): Promise<string[]> {
       Promise.resolve([snapshot('old', '2020-01-01T00:00:00Z'), snapshot('new', new Date().toISOString())]),
     remove: (_ctx, _volume, name) => Promise.resolve(void deleted.push(name)),
   });
-  const operations = {
+  const operations = stub<Operations>({
     running: () => Promise.resolve(running),
     awaitEnd: () => Promise.reject(new Error('nothing is due')),
-  };
+  });
   const schedules = new SnapshotSchedules({ ...host.deps, snapshots, operations, events: new OwnEvents() });
   await new ScheduleQueue(ctx, host.deps, schedules).check();
   return deleted;
