@@ -221,7 +221,7 @@ describe('docker openebs volume', () => {
     const lost = volume('db', { node: 'ID-C', host: 'c', state: 'lost', error: 'its host was removed' });
     await restartWith({ volumes: () => Promise.resolve({ volumes: [lost] }) });
     expect((await run('volume', 'ls', '-f', 'node=c', '-f', 'state=lost')).out).toMatch(
-      /^db +lost .* c +none +its host/m,
+      /^db +lost .* c +its host/m,
     );
     const { out } = await run('status');
     expect(out).toMatch(/^1 problem:\n {2}host c: /);
@@ -381,12 +381,6 @@ describe('docker openebs', () => {
       expect(ran.err).toMatch(/^docker uses the engine of host far, .*: run the command on far, or run/);
     },
   );
-
-  it('refuses the provider service with the engine of another host, but only for up', async () => {
-    const compose = (command: string) => runRaw('compose', '--project-name=shop', command, 'undo');
-    expect((await compose('up')).out).toMatch(/^\{"type":"error".*can manage only the host on which it runs/);
-    expect((await compose('down')).code).toBe(0);
-  });
 
   it('prints the script for completion with any engine', async () => {
     expect((await runRaw('-H', 'ssh://far', 'openebs', 'completion', 'bash')).code).toBe(0);

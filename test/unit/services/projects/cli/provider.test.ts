@@ -1,6 +1,8 @@
 /** What the provider service refuses before it asks the plugin. */
 import { expect, it } from 'vitest';
 import type { CommandContext } from '../../../../../src/cli/command.js';
+import { runProgram } from '../../../../../src/cli/run.js';
+import { cli } from '../../../../../src/services/projects/cli/index.js';
 import { runProvider } from '../../../../../src/services/projects/cli/provider.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -20,4 +22,22 @@ it.each([
     ),
   ).not.toBe(0);
   expect(lines).toEqual([{ type: 'error', message: expect.stringContaining(message) as string }]);
+});
+
+it('refuses the engine of another host, but only for up', async () => {
+  let out = '';
+  const compose = (command: string) =>
+    runProgram({
+      args: ['compose', '--project-name=shop', command, 'undo'],
+      env: { DOCKER_HOST: 'ssh://far' },
+      extensions: [cli],
+      version: '0.1.0',
+      isRoot: true,
+      input: { isTerminal: false, readLine: () => Promise.resolve(null) },
+      print: (text) => void (out += text),
+      printError: () => undefined,
+    });
+  await compose('up');
+  expect(out).toMatch(/^\{"type":"error".*can manage only the host on which it runs/);
+  expect(await compose('down')).toBe(0);
 });
