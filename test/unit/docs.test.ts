@@ -32,8 +32,7 @@ const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()]
 /** Pages for developers. */
 const maps = [
   'CONTRIBUTING.md',
-  'src/README.md',
-  'src/admin/README.md',
+  ...globSync('src/**/README.md').toSorted(),
   ...globSync('plugin/**/README.md').toSorted(),
   'test/README.md',
   ...globSync('docs/decisions/*.md').toSorted(),
