@@ -26,8 +26,8 @@ hosts: ## start three hosts with the plugin that form a cluster, to try things o
 	@plugin/release/archive.sh --folder
 	@node --import tsx test/hosts.ts
 
-campaign: ## run the long tests; PART=2/12 or PART=registrator runs a part, REPORT=1 shows what has run
-	@PART='$(PART)' REPORT='$(REPORT)' plugin/dev/campaign.sh
+campaign: ## run the long tests; PART=2/12 or PART=registrator runs a part, SINCE=COMMIT those for the changes since then (DRY=1 only names them), REPORT=1 shows what has run
+	@PART='$(PART)' SINCE='$(SINCE)' DRY='$(DRY)' REPORT='$(REPORT)' plugin/dev/campaign.sh
 
 check: ## check types, lint rules, format and the Perl of the roles
 	@plugin/dev/setup.sh check

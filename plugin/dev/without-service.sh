@@ -23,5 +23,5 @@ tsc -p src/cli/dashboard/page
 [ "${2:-}" != types ] || exit 0
 
 step "unit tests without $name"
-# The documentation and the list of the campaign's parts still describe the service, and these tests would say so.
-vitest run --config test/vitest.config.ts --project unit --exclude test/unit/docs.test.ts --exclude test/unit/campaign.test.ts
+# The documentation still describes the service, and its test would say so.
+vitest run --config test/vitest.config.ts --project unit --exclude test/unit/docs.test.ts

@@ -1,14 +1,18 @@
 /**
- * Runs parts of the campaign and writes the result of each part to build/campaign/PART.json. Then it prints a table of all
- * parts and writes it to build/campaign/table.txt. Node runs this file directly: node test/campaign/main.ts [--report] [PART |
- * K/N]
+ * Runs parts of the campaign and writes the result of each part to build/campaign/PART.json. Then it prints a
+ * table of all parts and writes it to build/campaign/table.txt. Node runs this file directly:
  *
- * Without a part it runs all of them. Each part then has a process of its own, which writes to build/campaign/PART.log.
+ *   node test/campaign/main.ts [--report] [PART | K/N | --since COMMIT [--dry]]
+ *
+ * Without a part it runs all of them, or those that the changes since the commit call for. Each part then has
+ * a process of its own, which writes to build/campaign/PART.log.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { partsFor } from './changes.ts';
 import { type Part, parts, type Step } from './parts.ts';
 
 const FOLDER = 'build/campaign';
@@ -38,6 +42,11 @@ function currentCommit(): string {
   return git('rev-parse', '--short', 'HEAD') + (git('status', '--porcelain') === '' ? '' : '+');
 }
 
+function refuse(message: string): never {
+  console.error(message);
+  process.exit(2);
+}
+
 function choose(wanted: string): Part {
   const [, number, of] = /^(\d+)\/(\d+)$/.exec(wanted) ?? [];
   const found =
@@ -48,8 +57,26 @@ function choose(wanted: string): Part {
         : undefined;
   if (found) return found;
   const names = parts.map(({ name }, index) => `${String(index + 1)}/${String(parts.length)} ${name}`);
-  console.error(`unknown part ${wanted}: the parts of the campaign are ${names.join(', ')}`);
-  process.exit(2);
+  return refuse(`unknown part ${wanted}: the parts of the campaign are ${names.join(', ')}`);
+}
+
+/** Also files that are not committed yet, and both names of a file that was moved. */
+function changedSince(commit: string): string[] {
+  if (spawnSync('git', ['rev-parse', '--verify', `${commit}^{commit}`]).status !== 0)
+    refuse(`unknown commit ${commit}: SINCE takes a commit, a branch or a tag`);
+  const changed = git('diff', '-z', '--name-only', '--no-renames', commit, '--');
+  const added = git('ls-files', '-z', '--others', '--exclude-standard');
+  return (changed + added).split('\0').filter((file) => file !== '');
+}
+
+/** Prints the parts that the changes call for, each with the files that are the reason. */
+function chooseSince(commit: string): Part[] {
+  const touched = partsFor(changedSince(commit));
+  for (const { part, files } of touched) console.log([part.name, ...files].join('\n  '));
+  console.log(
+    `the changes since ${commit} call for ${String(touched.length)} of ${String(parts.length)} parts`,
+  );
+  return touched.map(({ part }) => part);
 }
 
 /** Runs a script that prints the folder it has made. */
@@ -125,16 +152,16 @@ async function runInOwnProcess(part: string): Promise<boolean> {
   return code === 0;
 }
 
-async function runAll(): Promise<boolean> {
+async function runParts(wanted: readonly Part[]): Promise<boolean> {
   const began = performance.now();
   const results: boolean[] = [];
   const inSequence = async (chosen: readonly Part[]) => {
     for (const { name } of chosen) results.push(await runInOwnProcess(name));
   };
-  console.log(`campaign: ${String(parts.length)} parts, which take several hours`);
+  console.log(`campaign: ${String(wanted.length)} parts; each can take 40 minutes`);
   await Promise.all([
-    inSequence(parts.filter(({ isLight }) => !isLight)),
-    inSequence(parts.filter(({ isLight }) => isLight)),
+    inSequence(wanted.filter(({ isLight }) => !isLight)),
+    inSequence(wanted.filter(({ isLight }) => isLight)),
   ]);
   console.log(`\ntotal time of all parts: ${((performance.now() - began) / 60_000).toFixed(1)} min`);
   return results.every(Boolean);
@@ -170,12 +197,19 @@ function table(): string {
   return [`campaign at ${now}`, ...lines, ...failed].join('\n');
 }
 
-const args = process.argv.slice(2);
-const [wanted] = args.filter((arg) => arg !== '--report');
-const chosen = wanted === undefined ? null : choose(wanted);
+const { values, positionals } = parseArgs({
+  options: { report: { type: 'boolean' }, since: { type: 'string' }, dry: { type: 'boolean' } },
+  allowPositionals: true,
+});
+const { report = false, since, dry = false } = values;
+const [wanted] = positionals;
+if (since !== undefined && wanted !== undefined) refuse('PART and SINCE both select parts: give one of them');
+if (dry && since === undefined) refuse('DRY=1 names the parts for a change: also give SINCE=commit');
+const single = wanted === undefined ? null : choose(wanted);
+const several = since === undefined ? parts : chooseSince(since);
+if (dry || several.length === 0) process.exit(0);
 mkdirSync(FOLDER, { recursive: true });
-const hasPassed =
-  args.includes('--report') || (chosen ? runPart(chosen).failed.length === 0 : await runAll());
+const hasPassed = report || (single ? runPart(single).failed.length === 0 : await runParts(several));
 const summary = table();
 writeFileSync(join(FOLDER, 'table.txt'), `${summary}\n`);
 console.log(`\n${summary}`);

@@ -16,6 +16,13 @@ export interface Part {
   readonly name: string;
   readonly steps: readonly Step[];
   /**
+   * Beginnings of the paths of the files whose defects this part is meant to find: `make campaign SINCE=commit`
+   * runs it if one of them has changed. Its tests, their helpers and `src/lib/` need no entry (changes.ts).
+   */
+  readonly covers: readonly string[];
+  /** The service whose tests these are. They are deleted with it. */
+  readonly service?: string;
+  /**
    * The part mostly waits: `make campaign` runs it in parallel with the others. One other part nearly fills two processors: with
    * three at once, tests failed because etcd started too late.
    */
@@ -100,17 +107,88 @@ const longFuzzing = {
   FUZZ_SEED: String(Date.now()),
 };
 
+/** What depends on how the engine starts and stops the plugin and its containers. */
+const onEngine = [
+  'src/main.ts',
+  'src/app/startup/',
+  'src/docker/',
+  'src/dataplane/mounts/',
+  'src/dataplane/roles/',
+  'src/cli/install/',
+  'plugin/dev/engine-folder.sh',
+];
+
+const ofCeph = [
+  'src/dataplane/pools/ceph/',
+  'src/dataplane/access/rbd-access.ts',
+  'src/docker/ceph-image.ts',
+  'plugin/build/ceph.sh',
+  'plugin/build/base/ceph',
+  'plugin/dev/ceph-folder.sh',
+  'plugin/roles/CephClient.pm',
+  'plugin/roles/Rbd',
+  'plugin/roles/lock.c',
+  'plugin/roles/mon.c',
+  'plugin/roles/queue.c',
+  'plugin/roles/reopen.c',
+  'plugin/roles/full.c',
+];
+
+const ofFailover = ['src/services/failover/', 'src/cluster/inventory/'];
+
+/** A change of these files can break any part. */
+export const coveredByAll = ['config.json', 'package-lock.json', 'test/vitest.config.ts'];
+
+/** `make test` shows all defects of these files, or they are not run. */
+export const coveredByNone = [
+  'src/README.md',
+  'src/context.ts',
+  'src/errors.ts',
+  'src/log.ts',
+  'plugin/README.md',
+  'plugin/dev/campaign.sh',
+  'plugin/dev/check.sh',
+  'plugin/dev/demo/',
+  'plugin/dev/engine.sh',
+  'plugin/dev/lint-rules.js',
+  'plugin/dev/perlcriticrc',
+  'plugin/dev/setup.sh',
+  'plugin/dev/test.sh',
+  'plugin/dev/up.sh',
+];
+
 export const parts: readonly Part[] = [
   {
     name: 'crashes',
+    covers: [
+      'src/volumes/',
+      'src/operations/',
+      'src/dataplane/access/',
+      'src/dataplane/file-systems/',
+      'src/dataplane/mounts/',
+      'src/dataplane/roles/',
+      'src/dataplane/vsm/',
+    ],
     isLight: true,
     steps: [folder('crashes', { CRASH_POINTS: 'all', CRASH_SECONDS: '60' })],
   },
   // Its tests mostly wait for connections that are silent or slow.
-  { name: 'cluster-api', isLight: true, steps: [folder('cluster-api')] },
+  {
+    name: 'cluster-api',
+    covers: [
+      'src/cluster/docker-api/',
+      'src/cluster/engines/',
+      'src/cluster/inventory/',
+      'src/cluster/link/',
+      'docs/docker-api.md',
+    ],
+    isLight: true,
+    steps: [folder('cluster-api')],
+  },
   // The other parts use the engine of this machine: 20.10 on Debian 12.
   {
     name: 'new-engine',
+    covers: [...onEngine, 'src/cluster/docker-api/'],
     steps: [
       {
         ...newEngine,
@@ -125,11 +203,29 @@ export const parts: readonly Part[] = [
       },
     ],
   },
-  { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
-  { name: 'arm64', steps: [folder('arm64')] },
-  { name: 'backups', steps: [folder('backups')] },
+  { name: 'live-restore', covers: [...onEngine], steps: [engine('26.1', '--live-restore')] },
+  {
+    name: 'arm64',
+    covers: ['plugin/build/', 'plugin/lib.sh', 'plugin/roles/', 'plugin/dev/arm64-folder.sh'],
+    steps: [folder('arm64')],
+  },
+  {
+    name: 'backups',
+    service: 'backups',
+    covers: [
+      'src/services/backups/',
+      'src/services/snapshots/',
+      'src/operations/',
+      'src/dataplane/jobs/',
+      'plugin/roles/BackupFiles.pm',
+      'plugin/roles/Job.pm',
+      'docs/restore.md',
+    ],
+    steps: [folder('backups')],
+  },
   {
     name: 'bench',
+    covers: ['test/bench/', 'plugin/dev/bench.sh'],
     steps: [
       'cluster-api',
       'copy',
@@ -142,28 +238,177 @@ export const parts: readonly Part[] = [
       'transfer',
     ].map(shortBench),
   },
-  { name: 'ceph', steps: [folder('ceph'), shortBench('ceph')] },
-  { name: 'old-ceph', steps: [oldCeph] },
-  { name: 'cluster', steps: [folder('cluster')] },
-  { name: 'damage', steps: [folder('damage')] },
-  { name: 'dashboard', steps: [folder('dashboard'), shortBench('comparison')] },
-  { name: 'failover', steps: [failover('ceph', 'standby', 'stored', 'traps')] },
-  { name: 'fifty', steps: [failover('fifty'), shortBench('failover')] },
-  { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
-  { name: 'members', steps: [folder('members'), shortBench('cluster')] },
-  { name: 'monitoring', steps: [folder('monitoring')] },
-  { name: 'moves', steps: [folder('moves')] },
-  { name: 'release', isLight: true, steps: [folder('release')] },
-  { name: 'services', steps: [folder('services')] },
-  { name: 'sleep', steps: [folder('sleep')] },
-  { name: 'undo', steps: [folder('undo'), shortBench('postgres')] },
+  {
+    name: 'ceph',
+    covers: [...ofCeph, 'src/dataplane/pools/', 'src/volumes/pools/'],
+    steps: [folder('ceph'), shortBench('ceph')],
+  },
+  { name: 'old-ceph', covers: [...ofCeph], steps: [oldCeph] },
+  {
+    name: 'cluster',
+    covers: [
+      'src/cluster/',
+      'src/app/background/',
+      'src/volumes/',
+      'src/dataplane/access/',
+      'src/dataplane/vsm/',
+      'src/cli/cluster/',
+      'plugin/roles/',
+    ],
+    steps: [folder('cluster')],
+  },
+  {
+    name: 'damage',
+    covers: ['src/volumes/', 'src/dataplane/', 'src/cluster/state/', 'src/app/startup/', 'plugin/roles/'],
+    steps: [folder('damage')],
+  },
+  {
+    name: 'dashboard',
+    covers: ['src/cli/dashboard/', 'src/admin/', 'docs/tutorial.md'],
+    steps: [folder('dashboard'), shortBench('comparison')],
+  },
+  {
+    name: 'failover',
+    service: 'failover',
+    covers: [...ofFailover, 'src/services/projects/', 'src/operations/'],
+    steps: [failover('ceph', 'standby', 'stored', 'traps')],
+  },
+  {
+    name: 'fifty',
+    service: 'failover',
+    covers: [...ofFailover],
+    steps: [failover('fifty'), shortBench('failover')],
+  },
+  {
+    name: 'hosts',
+    covers: [
+      ...onEngine,
+      'src/app/',
+      'src/config/',
+      'src/cli/',
+      'src/cli-main.ts',
+      'src/admin/',
+      'src/cluster/state/',
+      'src/volumes/driver/',
+      'src/volumes/records/',
+      'plugin/dev/down.sh',
+      'plugin/dev/previous-plugin.sh',
+      'docs/install.md',
+      'docs/verify.md',
+    ],
+    steps: [{ ...folder('hosts'), previous: 'feb00f28' }],
+  },
+  {
+    name: 'members',
+    covers: [
+      'src/cluster/certificates/',
+      'src/cluster/join/',
+      'src/cluster/members/',
+      'src/cluster/requests/',
+      'src/cluster/rotation/',
+      'src/cluster/state/',
+      'src/cluster/trust/',
+      'src/cluster/own-cluster.ts',
+      'src/cluster/teardown',
+      'src/cluster/transition.ts',
+      'plugin/roles/EtcdMember.pm',
+      'plugin/roles/gate.c',
+    ],
+    steps: [folder('members'), shortBench('cluster')],
+  },
+  {
+    name: 'monitoring',
+    covers: [
+      'src/registrator/metric',
+      'src/registrator/cluster-metrics.ts',
+      'src/app/background/metrics-port.ts',
+      'src/services/backups/metrics.ts',
+      'src/services/failover/metrics.ts',
+      'src/services/snapshots/metrics.ts',
+      'docs/examples/',
+    ],
+    steps: [folder('monitoring')],
+  },
+  {
+    name: 'moves',
+    covers: [
+      'src/services/moves/',
+      'src/services/imports/',
+      'src/services/projects/',
+      'src/operations/',
+      'src/volumes/storing/',
+      'src/dataplane/pools/file/',
+      'plugin/roles/send.c',
+      'plugin/roles/receive.c',
+      'docs/import.md',
+    ],
+    steps: [folder('moves')],
+  },
+  {
+    name: 'release',
+    covers: ['plugin/build/', 'plugin/release/', '.github/workflows/'],
+    isLight: true,
+    steps: [folder('release')],
+  },
+  {
+    name: 'services',
+    covers: ['src/services/', 'plugin/dev/without-service.sh'],
+    steps: [folder('services')],
+  },
+  {
+    name: 'sleep',
+    covers: [
+      'src/dataplane/vsm/',
+      'src/volumes/converge/',
+      'src/volumes/storing/',
+      'src/volumes/upkeep/',
+      'plugin/roles/Target.pm',
+    ],
+    steps: [folder('sleep')],
+  },
+  {
+    name: 'undo',
+    covers: [
+      'src/services/snapshots/',
+      'src/services/projects/',
+      'src/operations/',
+      'src/dataplane/pools/',
+      'src/volumes/pools/',
+      'src/volumes/space/',
+      'plugin/roles/',
+      'docs/undo.md',
+    ],
+    steps: [folder('undo'), shortBench('postgres')],
+  },
   // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
-  { name: 'volumes', steps: [folder('volumes'), folder('own-kernel')] },
-  { name: 'waiting', steps: [folder('waiting')] },
-  { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
+  {
+    name: 'volumes',
+    covers: [
+      'src/volumes/',
+      'src/dataplane/',
+      'src/config/volume-options/',
+      'plugin/roles/',
+      'docs/volumes.md',
+    ],
+    steps: [folder('volumes'), folder('own-kernel')],
+  },
+  { name: 'waiting', covers: ['src/volumes/waiting/', 'src/volumes/using/'], steps: [folder('waiting')] },
+  {
+    name: 'registrator',
+    covers: [
+      'src/registrator/',
+      'src/docker/',
+      'plugin/build/registrator.sh',
+      'plugin/build/base/registrator.sh',
+      'docs/dns.md',
+      'docs/traefik.md',
+    ],
+    steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })],
+  },
   // Needs both processors, so it comes last.
   {
     name: 'chance',
+    covers: ['src/registrator/', 'src/cluster/state/', 'src/volumes/', 'plugin/roles/', 'test/fuzz/'],
     steps: [
       { name: 'histories', projects: ['unit'], files: ['history.test', 'etcd/model'], env: longRuns },
       { name: 'kills', projects: ['contract'], files: ['local-state-crash'], env: longRuns },
