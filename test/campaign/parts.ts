@@ -52,6 +52,7 @@ const engineTests = [
   ...['quick/volumes', 'quick/install', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
   ...[
     'quick/registry',
+    'install/upgrades',
     'hosts/data-directory',
     'hosts/digest',
     'hosts/canceled-start',
@@ -297,6 +298,18 @@ export const parts: readonly Part[] = [
       'docs/verify.md',
     ],
     steps: [{ ...folder('hosts'), previous: 'feb00f28' }],
+  },
+  {
+    name: 'install',
+    covers: [
+      'src/cli/install/',
+      'src/app/startup/',
+      'src/main.ts',
+      'src/docker/own-image.ts',
+      'plugin/build/',
+      'plugin/release/',
+    ],
+    steps: [folder('install')],
   },
   {
     name: 'members',

@@ -1,4 +1,6 @@
 /** A host as a new user has it: with Docker, and with nothing of this project. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { failure, type Result } from './exec.js';
 import { type LabHost, type LabOptions, startLabHost } from './lab.js';
 import { registryName, registryStorage, repository, startRegistry } from './lab-seed.js';
@@ -31,4 +33,17 @@ export async function startHostWithRegistry(options: LabOptions): Promise<LabHos
   const host = await startLabHost(options);
   await startRegistry(host, storage);
   return host;
+}
+
+/**
+ * Starts a host with Docker alone, and the unpacked release archive in /var/lib/release.
+ * @param more other folders of this machine, by their names in /var/lib
+ */
+export function startHostWithRelease(more: Readonly<Record<string, string>> = {}): Promise<LabHost> {
+  const releases = join(repository, 'build/release');
+  const [release = ''] = readdirSync(releases);
+  const mounts = Object.entries({ release: join(releases, release), ...more }).map(
+    ([name, folder]) => `mkdir /var/lib/${name}; mount --bind ${folder} /var/lib/${name}`,
+  );
+  return startLabHost({ name: 'install', bootScript: [...mounts, DOCKER_ALONE].join('\n') });
 }
