@@ -45,11 +45,11 @@ integration: ## run the integration tests: the plugin's process with real socket
 	@plugin/dev/setup.sh test
 	@$(VITEST) integration
 
-quick: ## run the quick end-to-end tests: the installed plugin on real Docker engines
+quick: ## run the quick end-to-end tests: the installed plugin on real Docker engines; ONLY='FILE -t WORD' selects tests
 	@plugin/dev/setup.sh test
 	@plugin/build/cli.sh
 	@plugin/release/archive.sh --folder
-	@$(VITEST) quick
+	@$(VITEST) quick $(ONLY)
 
 coverage: ## print which share of src/ the unit, contract and integration tests run; details: build/coverage/index.html
 	@plugin/dev/setup.sh test

@@ -197,5 +197,6 @@ test('the static executable works on a host without Node', async () => {
     `mkdir /var/lib/path; for name in docker sh; do ln -s "$(command -v $name)" /var/lib/path/; done`,
   );
   const result = await host.shell('PATH=/var/lib/path; ! command -v node; docker openebs volume ls -q');
-  expect(result).toMatchObject({ code: 0, stdout: 'db\nspare\nweb\n' });
+  expect(result).toMatchObject({ code: 0, stdout: await runOk('volume ls -q') });
+  expect(result.stdout).toMatch(/^db$/m);
 });

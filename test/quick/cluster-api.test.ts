@@ -16,6 +16,7 @@ import { createMemoryState } from '../fakes/memory-state.js';
 import { exec, waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { registryPort, startRegistry } from '../support/lab-seed.js';
+import { createSequence } from '../support/sequence.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'api-'));
 const socketPath = join(directory, 'docker.sock');
@@ -168,7 +169,7 @@ const plain = (text: string) =>
     .replaceAll(/\d+:\d+(:\d+)?/g, 'TIME')
     .replaceAll(/unix:\S+/g, 'SOCKET');
 
-it.each(script)('docker %s', async (line) => {
+async function expectSameAnswer(line: string): Promise<void> {
   const [command = '', input = ''] = line.split(' < ');
   const args = (command.match(/"[^"]*"|\S+/g) ?? []).map((arg) => arg.replaceAll('"', ''));
   const [wanted, found] = await Promise.all([run(alone.socket, args, input), run(socketPath, args, input)]);
@@ -177,7 +178,10 @@ it.each(script)('docker %s', async (line) => {
     out: plain(wanted.out),
     err: plain(wanted.err),
   });
-});
+}
+
+const step = createSequence();
+for (const line of script) step(`docker ${line}`, () => expectSameAnswer(line));
 
 const ok = async (host: LabHost | null, ...args: string[]) => {
   const { code, out, err } = await run(host?.socket ?? socketPath, args);

@@ -23,6 +23,7 @@ import {
   tryOn,
 } from '../support/product.js';
 import { mibIn } from '../support/resize.js';
+import { createSequence } from '../support/sequence.js';
 import { ASLEEP, targetsOf, untilAsleep } from '../support/sleep.js';
 
 let hosts: LabHost[] = [];
@@ -43,7 +44,12 @@ beforeAll(async () => {
       ),
     );
   [a, b, c] = hosts as [LabHost, LabHost, LabHost];
-});
+  // This volume is older than the cluster.
+  await createVolume(a, 'db', { size: '200M' });
+  const printed = await runOk(a, `cluster init --advertise ${a.address} --hosts 2`);
+  for (const host of [b, c]) await runOk(host, 'cluster join -', `${tokenIn(printed)}\n`);
+  for (const host of hosts) await waitForVoters(host, 3);
+}, 900_000);
 
 afterAll(() => closeAll(hosts));
 
@@ -54,10 +60,6 @@ async function runOk(host: LabHost, words: string, input = ''): Promise<string> 
 }
 
 test('hosts join a cluster with the token that cluster init prints, and then use its volumes', async () => {
-  await createVolume(a, 'db', { size: '200M' });
-  const printed = await runOk(a, `cluster init --advertise ${a.address} --hosts 2`);
-  for (const host of [b, c]) await runOk(host, 'cluster join -', `${tokenIn(printed)}\n`);
-  for (const host of hosts) await waitForVoters(host, 3);
   expect(await runOk(b, 'cluster status')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
   expect((await runOk(c, 'node ls -q')).split('\n')).toHaveLength(3);
   // A purge on one host would remove the volumes of the whole cluster.
@@ -99,7 +101,9 @@ const untilRegistered = (state: string) =>
     return (entry?.value as { state: string } | undefined)?.state === state;
   });
 
-test('a VSM sleeps, also while its own host uses the volume, and all places say so', async () => {
+const sleeping = createSequence();
+
+sleeping('a VSM sleeps, also while its own host uses the volume, and all places say so', async () => {
   for (const name of ['one', 'two']) await createVolume(c, name, { size: '100M' });
   await startIdle(c, 'user', 'one');
   await untilAsleep(c, 'one', 'two');
@@ -112,7 +116,7 @@ test('a VSM sleeps, also while its own host uses the volume, and all places say 
   await c.ok('rm', '-f', 'user');
 });
 
-test('the mount of another host wakes it, also after a prune, and that is no repair', async () => {
+sleeping('the mount of another host wakes it, also after a prune, and that is no repair', async () => {
   const binds = ['-v', 'one:/one', '-v', 'two:/two'];
   await b.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
   expect(await inside(b, 'user', 'cat /one/file')).toBe('kept');
@@ -161,6 +165,10 @@ test('docker commands on one host work for the containers of all hosts that allo
   await ok('docker --context openebs volume rm far');
 });
 
+async function enableTraefik(): Promise<void> {
+  for (const host of hosts) await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
+}
+
 test('each host has a file for Traefik with the containers of all hosts, and the status names a wrong label', async () => {
   const run = (host: LabHost, name: string, port: number, label: string) =>
     host.ok(
@@ -191,7 +199,7 @@ test('each host has a file for Traefik with the containers of all hosts, and the
         }),
       { ignoreErrors: true },
     );
-  for (const host of hosts) await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
+  await enableTraefik();
   await Promise.all([
     ...[b, c].map((host) => run(host, 'shop', 8080, 'traefik.http.routers.shop.rule=Host(`shop`)')),
     run(c, 'wrong', 8081, 'traefik.http.routers.shop.rul=x'),
@@ -220,7 +228,8 @@ test('one Compose file works on every host, and Compose keeps the volume', async
   onTestFinished(() => {
     rmSync(folder, { recursive: true, force: true });
   });
-  const service = { image: 'lab', network_mode: 'none', volumes: ['data:/data'], command: 'cat /data/word' };
+  const command = ['sh', '-c', 'echo word >>/data/words; cat /data/words'];
+  const service = { image: 'lab', network_mode: 'none', volumes: ['data:/data'], command };
   const file = {
     version: '3.7',
     services: { one: service },
@@ -234,7 +243,7 @@ test('one Compose file works on every host, and Compose keeps the volume', async
     });
     expect(await host.compose(folder, 'down', '-v')).toMatchObject({ code: 0 });
   }
-  expect(await runOn(c, 'db', 'cat /data/word')).toBe('word');
+  expect(await runOn(c, 'db', 'cat /data/words')).toBe('word\nword');
 });
 
 test('a project moves to another host with its volume, and Compose then has nothing to do', async () => {
@@ -266,7 +275,9 @@ test('a volume of a stopped container cannot be removed on another host', async 
   await b.ok('volume', 'rm', 'kept');
 });
 
-test('a constraint selects the host that stores a volume, no matter which host creates it', async () => {
+const placed = createSequence();
+
+placed('a constraint selects the host that stores a volume, no matter which host creates it', async () => {
   await runOk(a, 'node label two disk=ssd');
   const explained = await waitFor('the scheduler on host three knows the label', async () => {
     const { stdout } = await openebs(c, 'schedule explain -o size=200M -o constraint=disk==ssd');
@@ -282,7 +293,7 @@ test('a constraint selects the host that stores a volume, no matter which host c
   );
 });
 
-test('a removed volume is restored with its data, on any host', async () => {
+placed('a removed volume is restored with its data, on any host', async () => {
   await a.ok('volume', 'rm', 'fast');
   await waitFor('the third host lists it', async () =>
     /^fast .* two /m.test(await runOk(c, 'volume ls --deleted')),
@@ -294,7 +305,11 @@ test('a removed volume is restored with its data, on any host', async () => {
   expect(await runOk(a, 'volume ls --deleted -q -f name=fast')).toBe('');
 });
 
-test('a project with the label for failover gets a standby', async () => {
+// These come last, because host two does not return.
+const losingHost = createSequence();
+
+losingHost('a project with the label for failover gets a standby', async () => {
+  await enableTraefik();
   await createVolume(c, 'orders', { size: '32M' });
   const project = new ComposeProject(b, 'failover');
   const till = {
@@ -319,30 +334,33 @@ test('a project with the label for failover gets a standby', async () => {
   );
 });
 
-test('another host can mount a volume only after the host that uses it has lost its power', async () => {
-  await startIdle(b, 'user', 'db');
-  await inside(b, 'user', 'echo b > /data/user; sync /data/user');
-  expect((await tryOn(c, 'db', 'true')).stderr).toMatch(/in use on host two/);
-  await b.powerOff();
-  const startMs = performance.now();
-  await waitFor(
-    'another host has mounted the volume',
-    async () => {
-      const { code, stdout, stderr } = await tryOn(c, 'db', 'cat /data/user');
-      if (code !== 0) expect.fail(stderr);
-      return stdout.trim() === 'b';
-    },
-    { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
-  );
-  console.log(
-    `failover took ${String(Math.round((performance.now() - startMs) / 1000))} s after the power failure`,
-  );
-  // Two of three voters are a majority.
-  await createVolume(a, 'later', { size: '200M' });
-  expect((await openebs(a, 'cluster status')).stdout).toMatch(/two.*(unavailable|not answer)/s);
-});
+losingHost(
+  'another host can mount a volume only after the host that uses it has lost its power',
+  async () => {
+    await startIdle(b, 'user', 'db');
+    await inside(b, 'user', 'echo b > /data/user; sync /data/user');
+    expect((await tryOn(c, 'db', 'true')).stderr).toMatch(/in use on host two/);
+    await b.powerOff();
+    const startMs = performance.now();
+    await waitFor(
+      'another host has mounted the volume',
+      async () => {
+        const { code, stdout, stderr } = await tryOn(c, 'db', 'cat /data/user');
+        if (code !== 0) expect.fail(stderr);
+        return stdout.trim() === 'b';
+      },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
+    );
+    console.log(
+      `failover took ${String(Math.round((performance.now() - startMs) / 1000))} s after the power failure`,
+    );
+    // Two of three voters are a majority.
+    await createVolume(a, 'later', { size: '200M' });
+    expect((await openebs(a, 'cluster status')).stdout).toMatch(/two.*(unavailable|not answer)/s);
+  },
+);
 
-test('the project of the host without power runs on its standby, and Traefik follows', async () => {
+losingHost('the project of the host without power runs on its standby, and Traefik follows', async () => {
   const read = () => inside(a, 'till', 'cat /data/order /prices');
   expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\ntea');
   await waitFor('the file for Traefik names the standby', () =>
@@ -350,12 +368,15 @@ test('the project of the host without power runs on its standby, and Traefik fol
   );
 });
 
-test('a volume of a container on a host without power can be removed only after that host has left the cluster', async () => {
-  const remedy = /belongs to user on host two: .*"(docker openebs node rm two)"/;
-  const { stderr } = await a.docker('volume', 'rm', 'db');
-  expect(stderr).toMatch(remedy);
-  // Created after the host had lost its power, so no container there can have it.
-  await a.ok('volume', 'rm', 'later');
-  await runOk(a, remedy.exec(stderr)![1]!.replace('docker openebs ', ''));
-  await a.ok('volume', 'rm', 'db');
-});
+losingHost(
+  'a volume of a container on a host without power can be removed only after that host has left the cluster',
+  async () => {
+    const remedy = /belongs to user on host two: .*"(docker openebs node rm two)"/;
+    const { stderr } = await a.docker('volume', 'rm', 'db');
+    expect(stderr).toMatch(remedy);
+    // Created after the host had lost its power, so no container there can have it.
+    await a.ok('volume', 'rm', 'later');
+    await runOk(a, remedy.exec(stderr)![1]!.replace('docker openebs ', ''));
+    await a.ok('volume', 'rm', 'db');
+  },
+);

@@ -1,7 +1,7 @@
 /** A host gets nothing but the plugin, from a real registry. It has neither Node nor the archive nor this source code. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect } from 'vitest';
 import { openebsOk, tokenIn, withCli } from '../support/cli.js';
 import { closeAll } from '../support/forming.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
@@ -10,6 +10,7 @@ import { DOCKER_ALONE, type, typeOk } from '../support/new-user.js';
 import { blockOf } from '../support/pages.js';
 import { laterName, laterVersion, registryWithLater } from '../support/plugin-variant.js';
 import { createVolume, inside, runOn, startIdle, startProductHost } from '../support/product.js';
+import { createSequence } from '../support/sequence.js';
 
 let host: LabHost;
 let first: LabHost;
@@ -30,12 +31,14 @@ const blockWith = (page: string, text: string, plugin: string) =>
     .replaceAll('sudo ', '')
     .replace(/REGISTRY\/plugin:\S+-\$\(uname -m\)/, plugin);
 
-test('the first commands of README.md install the plugin, and the plugin installs its command', async () => {
+const step = createSequence();
+
+step('the first commands of README.md install the plugin, and the plugin installs its command', async () => {
   const printed = await typeOk(host, blockWith('../README', 'docker volume create --driver', registryName));
   expect(printed).toContain('All is well.');
 });
 
-test('the host joins a cluster, uses its volumes, and backs one up', async () => {
+step('the host joins a cluster, uses its volumes, and backs one up', async () => {
   await typeOk(host, 'docker openebs volume rm --now db');
   await createVolume(first, 'shared', { size: '200M' });
   const invitation = await openebsOk(first, `cluster init --advertise ${first.address} --hosts 1`);
@@ -49,7 +52,7 @@ test('the host joins a cluster, uses its volumes, and backs one up', async () =>
   expect(await typeOk(host, 'docker openebs backup ls db')).toMatch(/\bdb\b/);
 });
 
-test('the command follows docker plugin upgrade', async () => {
+step('the command follows docker plugin upgrade', async () => {
   await typeOk(host, blockWith('install', 'docker plugin upgrade', laterName));
   const versions = await typeOk(
     host,
@@ -60,22 +63,25 @@ test('the command follows docker plugin upgrade', async () => {
   expect(await inside(host, 'app', 'cat /data/note')).toBe('kept');
 });
 
-test('the command says that the plugin is disabled or removed, and its advice removes the rest but the data', async () => {
-  await host.ok('rm', '-f', 'app');
-  await host.ok('plugin', 'disable', '-f', 'openebs');
-  expect(await type(host, 'docker openebs status')).toMatchObject({
-    code: 3,
-    stderr: 'the plugin openebs is disabled: run docker plugin enable openebs\n',
-  });
-  await host.ok('plugin', 'rm', '-f', 'openebs');
-  const { code, stderr } = await type(host, 'docker openebs status');
-  expect([code, stderr]).toEqual([3, expect.stringContaining('is not installed on this host')]);
-  const [, uninstall = ''] = /sudo (\S+uninstall\.sh)/.exec(stderr) ?? [];
-  expect((await type(host, uninstall)).stderr).toContain('this host is in a cluster');
-  await typeOk(host, `${uninstall} --force`);
-  expect(await host.ok('ps', '-aq')).toBe('');
-  expect(
-    await host.shellOk('find /usr/local/lib /var/lib -name "*openebs-cli" -o -name docker-openebs'),
-  ).toBe('');
-  expect(await host.shellOk('find /var/lib/openebs -name disk.img | wc -l')).toBe('1');
-});
+step(
+  'the command says that the plugin is disabled or removed, and its advice removes the rest but the data',
+  async () => {
+    await host.ok('rm', '-f', 'app');
+    await host.ok('plugin', 'disable', '-f', 'openebs');
+    expect(await type(host, 'docker openebs status')).toMatchObject({
+      code: 3,
+      stderr: 'the plugin openebs is disabled: run docker plugin enable openebs\n',
+    });
+    await host.ok('plugin', 'rm', '-f', 'openebs');
+    const { code, stderr } = await type(host, 'docker openebs status');
+    expect([code, stderr]).toEqual([3, expect.stringContaining('is not installed on this host')]);
+    const [, uninstall = ''] = /sudo (\S+uninstall\.sh)/.exec(stderr) ?? [];
+    expect((await type(host, uninstall)).stderr).toContain('this host is in a cluster');
+    await typeOk(host, `${uninstall} --force`);
+    expect(await host.ok('ps', '-aq')).toBe('');
+    expect(
+      await host.shellOk('find /usr/local/lib /var/lib -name "*openebs-cli" -o -name docker-openebs'),
+    ).toBe('');
+    expect(await host.shellOk('find /var/lib/openebs -name disk.img | wc -l')).toBe('1');
+  },
+);
