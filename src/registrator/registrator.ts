@@ -47,7 +47,7 @@ export interface RegistratorOptions {
 }
 
 /** Where policies and configurations come from, besides shared state. */
-export type PolicySources = Pick<PolicyLibraryOptions, 'defaults' | 'presets' | 'directory'>;
+export type PolicySources = Pick<PolicyLibraryOptions, 'defaults' | 'presets' | 'directory' | 'stateWaitMs'>;
 
 /** The state of all stages, for the status and the metrics. */
 export interface RegistratorStats {

@@ -1,4 +1,4 @@
-/** An etcd behind a proxy that can hold or lose data. All tests of a file share it. */
+/** An etcd behind a proxy that can hold or lose data. All tests of a file or suite share it. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll } from 'vitest';
 import { createLog } from '../../src/log.js';

@@ -4,23 +4,14 @@ import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { createFaultyConnection, ctx, log, untilAnswered } from './bad-wire.js';
 import { createMirror, freshPrefix, until } from './state-contract.js';
 
-const wire = createFaultyConnection();
+// The concurrent suites only wait for their leases, each in an etcd of its own.
+describe.concurrent.each([
+  ['the connection is cut', 'cut'],
+  ['keepalives arrive but their answers are lost', 'holdReplies'],
+] as const)('a lease, when %s,', (_what, fault) => {
+  const wire = createFaultyConnection();
 
-describe('a lease in etcd over a failing connection', () => {
-  it.each([
-    [
-      'the connection is cut',
-      () => {
-        wire.proxy.cut();
-      },
-    ],
-    [
-      'keepalives arrive but their answers are lost',
-      () => {
-        wire.proxy.holdReplies();
-      },
-    ],
-  ])('is reported as lost before it expires in etcd, when %s', async (_what, disturb) => {
+  it('is reported as lost before it expires in etcd', async () => {
     const key = `${freshPrefix()}owner`;
     const lease = await wire.state.lease(ctx, 6_000);
     await wire.state.transact(ctx, { if: [], then: [{ put: key, value: 'me', lease }] });
@@ -34,12 +25,16 @@ describe('a lease in etcd over a failing connection', () => {
     lease.lost.addEventListener('abort', () => order.push('lost'));
     await delay(7_000);
     expect(order).toEqual([]);
-    disturb();
+    wire.proxy[fault]();
     await until(() => order.length === 2);
     expect(order).toEqual(['lost', 'expired']);
     wire.proxy.restore();
     watch.close();
   });
+});
+
+describe.concurrent('a lease with an unsteady connection', () => {
+  const wire = createFaultyConnection();
 
   it('survives interruptions that are shorter than its time to live', async () => {
     const key = `${freshPrefix()}owner`;
@@ -55,6 +50,10 @@ describe('a lease in etcd over a failing connection', () => {
     expect(await wire.value(key)).toBe('me');
     await lease.revoke(ctx);
   });
+});
+
+describe.concurrent('the lease of an earlier process', () => {
+  const wire = createFaultyConnection();
 
   it('can be taken over by its ID after its process has ended, and is reported as lost before it expires', async () => {
     const key = `${freshPrefix()}shared`;
@@ -75,6 +74,10 @@ describe('a lease in etcd over a failing connection', () => {
     expect(again.lost.aborted).toBe(false);
     await again.revoke(ctx);
   });
+});
+
+describe('a lease in etcd over a failing connection', () => {
+  const wire = createFaultyConnection();
 
   it('is granted only once if the first answer is lost', async () => {
     const count = async () =>

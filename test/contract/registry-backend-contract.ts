@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { createLog, type Log } from '../../src/log.js';
+import { createLog } from '../../src/log.js';
 import type { CloseMode, RegistryBackend } from '../../src/registrator/backends/backend.js';
 import type { WantedValue } from '../../src/registrator/backends/common.js';
+import type { StoreBackendOptions } from '../../src/registrator/backends/store-backend.js';
 
 /** A store that the test can also change directly. Keys and values have the format of the store. */
 export interface BackendWorld {
@@ -12,7 +13,7 @@ export interface BackendWorld {
   /** Returns the text in the value of each key, or undefined if the key is missing. */
   read(keys: readonly string[]): Promise<(string | undefined)[]>;
   /** Starts a process of the owner. */
-  start: (owner: string, log: Log) => BackendProcess;
+  start: (owner: string, options: StoreBackendOptions) => BackendProcess;
   /** Writes a key as another program, which has no claims. */
   putByOtherProgram(key: string, text: string): Promise<void>;
   removeByOtherProgram(key: string): Promise<void>;
@@ -55,8 +56,8 @@ export function describeRegistryBackend(name: string, factory: () => Promise<Bac
       }
     });
 
-    const start = (owner: string, log = silent): BackendProcess => {
-      const process = world.start(`${owner}-${String(next)}`, log);
+    const start = (owner: string, options: Partial<StoreBackendOptions> = {}): BackendProcess => {
+      const process = world.start(`${owner}-${String(next)}`, { log: silent, ...options });
       processes.push(process);
       return process;
     };
@@ -168,7 +169,7 @@ export function describeRegistryBackend(name: string, factory: () => Promise<Bac
     it('leaves a key to another program, warns once, and writes the key when it is free', async () => {
       const warnings: string[] = [];
       const log = createLog('warn', { write: (line: string) => void warnings.push(line) });
-      const { backend } = start('one', log);
+      const { backend } = start('one', { log });
       await world.putByOtherProgram(key('a'), 'theirs');
       backend.want(key('a'), wanted('ours'));
       backend.want(key('b'), wanted('b'));
@@ -282,7 +283,7 @@ export function describeRegistryBackend(name: string, factory: () => Promise<Bac
     });
 
     it('can be closed during an outage of the store', async () => {
-      const first = start('one');
+      const first = start('one', { withdrawMs: 500 });
       first.backend.want(key('a'), wanted('a'));
       await first.backend.settled();
       await world.stopStore();

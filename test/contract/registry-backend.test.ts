@@ -31,9 +31,9 @@ async function etcdWorld(forgets: boolean): Promise<BackendWorld> {
     key: (name) => `/reg/${name}`,
     value: (text) => text,
     read: (keys) => Promise.all(keys.map(async (key) => (await look.get(ctx, key))?.value)),
-    start(owner, log) {
+    start(owner, options) {
       const state = connect();
-      const backend = new EtcdBackend({ state, owner, log, leaseMs: 5_000 });
+      const backend = new EtcdBackend({ ...options, state, owner, leaseMs: 5_000 });
       return {
         backend,
         async kill() {
@@ -75,11 +75,11 @@ async function consulWorld(forgets: boolean): Promise<BackendWorld> {
       const services = await consul.services();
       return keys.map((key) => services[idOf(key)]?.Tags[0]);
     },
-    start(owner, log) {
+    start(owner, options) {
       const backend = new ConsulBackend({
+        ...options,
         agent: new ConsulAgent({ address: consul.address }),
         owner,
-        log,
         resyncMs: 500,
       });
       return { backend, kill: () => backend.close('hand-over'), end: () => Promise.resolve() };

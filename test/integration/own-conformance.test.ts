@@ -56,7 +56,8 @@ describe('the driver of the plugin', () => {
 
   /** Starts the driver with a data plane in memory. The test starts and stops its etcd. */
   async function serve(endpoint: string): Promise<void> {
-    const state = createEtcdState({ endpoints: [endpoint], log });
+    // During the outage, each write waits for this long.
+    const state = createEtcdState({ endpoints: [endpoint], log, callTimeoutMs: 2500 });
     await seed(state);
     const cache = await openRecordCache({
       state,

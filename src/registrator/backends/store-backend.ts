@@ -12,6 +12,7 @@ import { ProblemKeys, type WantedValue } from './common.js';
 export interface StoreBackendOptions {
   readonly log: Log;
   readonly retryMinMs?: number;
+  readonly withdrawMs?: number;
 }
 
 const MAX_RETRY_MS = 5_000;
@@ -34,6 +35,7 @@ export abstract class StoreBackend implements RegistryBackend {
   protected rejections = 0;
   readonly #store: string;
   readonly #log: Log;
+  readonly #withdrawMs: number;
   readonly #due = new Set<string>();
   #updating = 0;
   #failures = 0;
@@ -44,9 +46,10 @@ export abstract class StoreBackend implements RegistryBackend {
   #wake: () => void = () => undefined;
   readonly #running: Promise<void>;
 
-  constructor(store: string, { log, retryMinMs = 200 }: StoreBackendOptions) {
+  constructor(store: string, { log, retryMinMs = 200, withdrawMs = WITHDRAW_MS }: StoreBackendOptions) {
     this.#store = store;
     this.#log = log;
+    this.#withdrawMs = withdrawMs;
     this.foreign = new ProblemKeys(log, 'key not registered: another program has written it');
     this.rejected = new ProblemKeys(log, `key not registered or not removed: ${store} rejects it; retrying`);
     this.#backoff = createBackoff({ minMs: retryMinMs, maxMs: MAX_RETRY_MS });
@@ -110,7 +113,7 @@ export abstract class StoreBackend implements RegistryBackend {
     if (how === 'withdraw' && !this.closing.signal.aborted) {
       for (const key of this.wanted.keys()) this.want(key, null);
       this.complete();
-      await this.#removeAll(AbortSignal.timeout(WITHDRAW_MS));
+      await this.#removeAll(AbortSignal.timeout(this.#withdrawMs));
     }
     this.closing.abort();
     this.#wake();

@@ -42,6 +42,7 @@ export interface PolicyLibraryOptions {
   readonly changed: () => void;
   readonly log: Log;
   readonly pollMs?: number;
+  readonly stateWaitMs?: number;
 }
 
 /** Whether an instance runs, and what is wrong with it. */
@@ -119,7 +120,7 @@ export class PolicyLibrary {
     if (this.#stateIsKnown) this.#stateWait.resolve(undefined);
     setTimeout(() => {
       this.#stateWait.resolve(undefined);
-    }, STATE_WAIT_MS).unref();
+    }, options.stateWaitMs ?? STATE_WAIT_MS).unref();
     this.#polling = this.#pollDirectory();
     this.#watch = options.state?.watch(keys.policies, (event) => {
       this.#onStateEvent(event);

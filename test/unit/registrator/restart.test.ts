@@ -19,7 +19,7 @@ const { log } = createLogLines();
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
 /** Longer than the sandbox thread takes to start while other tests run. */
 const TTL_MS = 6000;
-/** Longer than the registrator waits for policies in shared state. */
+/** Longer than a test takes. */
 const LONG_TTL_MS = 30_000;
 
 let directory: string;
@@ -51,12 +51,15 @@ const policy = (name: string, content: string) => {
   writeFileSync(join(directory, name), content);
 };
 
-/** @param late delays the policies in shared state until it resolves */
-async function start({ leaseMs = TTL_MS, late = Promise.resolve() } = {}): Promise<void> {
+/** @param late delays the policies in shared state until it resolves. The registrator soon stops waiting for them */
+async function start({
+  leaseMs = TTL_MS,
+  late,
+}: { leaseMs?: number; late?: Promise<unknown> } = {}): Promise<void> {
   const state = createMemoryState(join(directory, 'records'));
   const policies: Pick<State, 'watch'> = {
     watch(prefix, listener) {
-      const watch = late.then(() => state.watch(prefix, listener));
+      const watch = Promise.resolve(late).then(() => state.watch(prefix, listener));
       return {
         close: () =>
           void watch.then((one) => {
@@ -76,7 +79,11 @@ async function start({ leaseMs = TTL_MS, late = Promise.resolve() } = {}): Promi
     objects,
     node: { id: 'n1', hostname: 'host-1', address: '192.0.2.1' },
     backends: createBackends({ etcd: new EtcdBackend({ state, owner: 'n1', log, leaseMs }) }, log),
-    policies: { defaults: [], directory: createPolicyDirectory(directory) },
+    policies: {
+      defaults: [],
+      directory: createPolicyDirectory(directory),
+      ...(late && { stateWaitMs: 100 }),
+    },
     log,
     limits: { debounceMs: 1, retryMinMs: 5, retryMaxMs: 50 },
   });
@@ -160,7 +167,13 @@ it('a restart keeps the registrations of policies that load late', async () => {
   await stop();
   const late = Promise.withResolvers<undefined>();
   const started = start({ leaseMs: LONG_TTL_MS, late: late.promise });
-  await delay(10_500);
+  await eventually(() => {
+    const { inspections, pending } = running!.registrator.stats().objects;
+    expect(inspections).toBeGreaterThanOrEqual(ids.length);
+    expect(pending).toBe(0);
+  }, 25_000);
+  // Time for the removals that must not come.
+  await delay(500);
   late.resolve(undefined);
   await started;
   await delay(1000);
