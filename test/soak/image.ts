@@ -3,7 +3,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { execOk } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
-import { cached, hashOf } from '../support/lab-seed.js';
+import { cached, hashOf } from '../support/cache.js';
 
 const packages = 'postgresql-17,perl-base,dash,bash,coreutils,sed,grep,findutils,libc-bin';
 /** Makes the image smaller: removes the manuals, and LLVM, which PostgreSQL needs only to compile queries. */

@@ -3,29 +3,19 @@
  * slow. Each runs once, on a temporary host, and build/cache keeps the resulting /var/lib/docker under a hash of the inputs.
  * Each new host starts with a copy. The plugin is installed as users install it: from a registry, under the alias `openebs`.
  */
-import { createHash, randomBytes } from 'node:crypto';
-import {
-  existsSync,
-  linkSync,
-  mkdirSync,
-  readFileSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { expect } from 'vitest';
 import { openEngine } from '../../src/docker/engine-call.js';
 import { OwnImage, type PackedImage, readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';
+import { cached, hashOf } from './cache.js';
 import { exec, execOk, waitFor } from './exec.js';
 import type { LabHost, LabProcess } from './lab.js';
 import { createImages, imageInputs } from './lab-images.js';
-import { runIsAlive, runStamp } from './lab-leftovers.js';
 
 export const repository = resolve(import.meta.dirname, '../..');
-const cache = join(repository, 'build/cache');
 /** The built plugin that is tested. PLUGIN_FOLDER selects another build, for example to compare two. */
 export const pluginFolder = process.env['PLUGIN_FOLDER'] ?? join(repository, 'build/plugin');
 
@@ -40,12 +30,6 @@ export interface SeedOptions {
   startBare(name: string): Promise<LabHost>;
 }
 
-export function hashOf(...inputs: readonly string[]): string {
-  const hash = createHash('sha256');
-  for (const input of inputs) hash.update(input).update('\0');
-  return hash.digest('hex').slice(0, 16);
-}
-
 /** Hash of the built plugin: of its config, and of the name, size, time and mode of each file. */
 export async function pluginHash(): Promise<string> {
   const config = join(pluginFolder, 'config.json');
@@ -53,66 +37,6 @@ export async function pluginHash(): Promise<string> {
     throw new Error(`${pluginFolder} contains no built plugin: run \`make plugin\` first`);
   const listing = await execOk('find', [join(pluginFolder, 'rootfs'), '-printf', '%P %s %T@ %m %l\n']);
   return hashOf(readFileSync(config, 'utf8'), listing.split('\n').sort().join('\n'));
-}
-
-/**
- * Returns a folder of the cache. If it is missing, `make` creates it, and older folders of the same kind are deleted. A lock
- * lets only one of several parallel test files create it.
- */
-export async function cached(
-  kind: string,
-  hash: string,
-  make: (folder: string) => Promise<void>,
-): Promise<string> {
-  const folder = join(cache, `${kind}-${hash}`);
-  if (existsSync(folder)) return folder;
-  mkdirSync(cache, { recursive: true });
-  const lock = join(cache, `${kind}.lock`);
-  await waitFor(`no other test run creates ${folder}`, () => tryLock(lock), { timeoutMs: 1_200_000 });
-  try {
-    return existsSync(folder) ? folder : await createCached({ folder, kind, make });
-  } finally {
-    rmSync(lock);
-  }
-}
-
-/** Tries to take the lock. Removes a stale lock, whose owner has died, so that the next try succeeds. */
-function tryLock(lock: string): boolean {
-  // `link` creates the lock together with its content. An empty lock would look like one of a dead owner.
-  const own = `${lock}.${String(process.pid)}`;
-  writeFileSync(own, runStamp());
-  try {
-    linkSync(own, lock);
-    return true;
-  } catch {
-    if (existsSync(lock) && !runIsAlive(readFileSync(lock, 'utf8'))) rmSync(lock, { force: true });
-    return false;
-  } finally {
-    rmSync(own);
-  }
-}
-
-async function createCached({
-  folder,
-  kind,
-  make,
-}: {
-  folder: string;
-  kind: string;
-  make: (folder: string) => Promise<void>;
-}): Promise<string> {
-  const unfinished = `${folder}.${String(process.pid)}`;
-  try {
-    await make(unfinished);
-    const old = readdirSync(cache).filter(
-      (name) => name.startsWith(`${kind}-`) && name !== basename(unfinished),
-    );
-    for (const name of old) rmSync(join(cache, name), { recursive: true, force: true });
-    renameSync(unfinished, folder);
-  } finally {
-    rmSync(unfinished, { recursive: true, force: true });
-  }
-  return folder;
 }
 
 export async function copyTree(from: string, to: string): Promise<void> {

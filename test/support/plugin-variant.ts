@@ -9,10 +9,9 @@ import { readPackedImage } from '../../src/docker/own-image.js';
 import { buildCephClient } from './ceph-client.js';
 import { execOk } from './exec.js';
 import { startLabHost } from './lab.js';
+import { cached, hashOf } from './cache.js';
 import {
-  cached,
   copyTree,
-  hashOf,
   pluginFolder,
   pluginHash,
   registryStorage,

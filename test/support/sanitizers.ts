@@ -1,8 +1,9 @@
 /** Builds the C code of plugin/roles/ with AddressSanitizer and UndefinedBehaviorSanitizer, with the compiler of this machine. */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { copyFileSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { cached, hashOf } from './cache.js';
 import { execOk } from './exec.js';
 
 const repository = join(import.meta.dirname, '../..');
@@ -72,12 +73,26 @@ const sourcesOf = {
   ],
 };
 
+/** Builds a program once for all test files, and returns its path. */
+async function sanitizedProgram(name: keyof typeof sourcesOf): Promise<string> {
+  const inputs = globSync([`${rolesFolder}/*.[ch]`, `${fuzzFolder}/*.c`, import.meta.filename]).toSorted();
+  const compiler = await execOk('gcc', ['--version']);
+  const hash = hashOf(compiler, ...inputs.map((file) => readFileSync(file, 'utf8')));
+  const built = await cached(`sanitized-${name}`, hash, async (folder) => {
+    mkdirSync(folder);
+    await buildSanitized(
+      join(folder, name),
+      sourcesOf[name].map((file) => join(rolesFolder, file)),
+    );
+  });
+  return join(built, name);
+}
+
 /** Puts a program of the roles into a folder: with sanitizers, or as it is in the image if this machine has none. */
 export async function provideProgram(name: keyof typeof sourcesOf, folder: string): Promise<void> {
   const reason = whyNoSanitizers();
   if (reason === null) {
-    const files = sourcesOf[name].map((file) => join(rolesFolder, file));
-    await buildSanitized(join(folder, name), files);
+    copyFileSync(await sanitizedProgram(name), join(folder, name));
   } else {
     console.warn(`${name} runs without sanitizers: ${reason}`);
     linkBuiltProgram(name, folder);

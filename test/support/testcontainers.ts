@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execOk } from './exec.js';
 import { DOWNLOAD_ENV } from './lab.js';
-import { cached, hashOf } from './lab-seed.js';
+import { cached, hashOf } from './cache.js';
 
 /** Returns a folder in which a program can import the package. It is no dependency, because it brings 170 others. */
 export function withTestcontainers(): Promise<string> {
