@@ -4,7 +4,7 @@
 
 cd "$top"
 PATH=$top/node_modules/.bin:$PATH
-mkdir -p "$build"
+mkdir -p "$cache"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
@@ -26,9 +26,9 @@ check_scripts() {
 check lint oxlint &
 lint=$!
 # This project includes src/.
-check types tsc -p test/tsconfig.json
+check types tsc -p test/tsconfig.json --incremental --tsBuildInfoFile "$cache/types.json"
 check page-types tsc -p src/cli/dashboard/page
-check format prettier --check --log-level warn .
+check format prettier --check --log-level warn --cache --cache-strategy content --cache-location "$cache/format.json" .
 check scripts check_scripts
 check perl perlcritic --quiet --profile plugin/dev/perlcriticrc plugin/roles/*.pm plugin/roles/openebs-role
 wait "$lint"
