@@ -9,6 +9,20 @@ const hosts = {
   chaiConfig: { truncateThreshold: 1000 },
 };
 
+/**
+ * The projects of `make test` share one pool, so they need the same number of workers. Their tests wait half of
+ * the time, so it is more than a small machine has processors.
+ */
+const maxWorkers = 5;
+
+/** With isolation, each file would spend a second of processor time on loading the same modules again. */
+const withoutHosts = {
+  maxWorkers,
+  isolate: false,
+  // The longest ones compute for 15 s, and for much longer on a busy machine.
+  testTimeout: 90_000,
+};
+
 // One project for each kind of test: see test/README.md.
 export default defineConfig({
   test: {
@@ -23,36 +37,23 @@ export default defineConfig({
       reportsDirectory: 'build/coverage',
     },
     projects: [
+      { test: { ...withoutHosts, name: 'unit', include: ['test/unit/**/*.test.ts'] } },
       {
         test: {
-          name: 'unit',
-          include: ['test/unit/**/*.test.ts'],
-          // The longest ones compute for 15 s, and for much longer on a busy machine.
-          testTimeout: 90_000,
-          maxWorkers: 4,
-          // With isolation, a third of the time is spent on loading the same modules again for each file.
-          isolate: false,
-        },
-      },
-      {
-        test: {
+          ...withoutHosts,
           name: 'contract',
           include: ['test/contract/**/*.test.ts'],
-          testTimeout: 90_000,
           hookTimeout: 60_000,
-          maxWorkers: 4,
         },
       },
       {
         test: {
+          ...withoutHosts,
           name: 'integration',
           include: ['test/integration/**/*.test.ts'],
-          testTimeout: 90_000,
           hookTimeout: 60_000,
-          maxWorkers: 4,
         },
       },
-      // These tests wait half of the time, so they use more workers than a small machine has processors.
       {
         test: {
           ...hosts,
@@ -60,7 +61,8 @@ export default defineConfig({
           include: ['test/quick/**/*.test.ts'],
           // The import of the plugin's image takes a tenth of the time. The test of the installation covers it, and so does the campaign.
           env: { LAB_OWN_IMAGE: 'imported' },
-          maxWorkers: 4,
+          setupFiles: ['test/support/wait-for-build.ts'],
+          maxWorkers,
         },
       },
       {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# `make test`: installs what is missing, builds and tests. If a part fails, the parts that do not need it still run. The last
+# `make test`: installs what is missing, builds and tests. If a part fails, the tests that do not need it still run. The last
 # line is "N passed, N failed". ONLY=WORD runs only the test files with the word in their names.
 . "$(dirname "$0")/../lib.sh"
 
@@ -48,11 +48,11 @@ else
     checking=$!
     part build build_all nice -n 10 >"$reports/build.log" 2>&1 &
     building=$!
-    part code run_tests code --project unit --project contract --project integration || true
-    built=0
-    wait "$building" || built=$?
+    # One pool of workers runs all tests, in the order of test/longest-first.ts. Those that need the build wait for it.
+    export TEST_BUILD_CODE="$reports/build.code"
+    part tests run_tests tests --project unit --project contract --project integration --project quick || true
+    wait "$building" || true
     cat "$reports/build.log"
-    [ "$built" != 0 ] || part quick run_tests quick --project quick || true
     wait "$checking" || true
     cat "$reports/check.log"
 fi
