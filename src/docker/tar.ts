@@ -97,10 +97,20 @@ function extract(archive: Buffer, onEntry: (entry: Extracted) => void): Promise<
       onEntry({ header, chunks });
       content.on('data', (chunk: Buffer) => chunks.push(chunk)).on('end', next);
     });
-    extractor.on('finish', resolve).on('error', (cause) => {
+    const fail = (cause: unknown) => {
       extractor.destroy();
       reject(AppError.from(cause, 'conflict', 'a tar archive is damaged or incomplete'));
-    });
+    };
+    extractor.on('finish', resolve).on('error', fail);
+    // For some damaged headers tar-stream throws in a callback of the stream, which would end the process.
+    const write = extractor._write.bind(extractor);
+    extractor._write = (...args) => {
+      try {
+        write(...args);
+      } catch (cause) {
+        fail(cause);
+      }
+    };
     Readable.from(chunksOf(archive)).pipe(extractor);
   });
 }

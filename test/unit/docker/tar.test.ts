@@ -73,6 +73,16 @@ it.each(['-512', '99999999999'])('rejects a size of %s', async (size) => {
   await expect(readTar(archive)).rejects.toMatchObject(DAMAGED);
 });
 
+it.each([0, 1])('rejects an extended header whose size is no number, after %i files', async (count) => {
+  const files = Array.from({ length: count }, () => ({ name: 'file', content: 'a' }));
+  const archive = writeTar([...files, { name: LONG, content: 'a' }]);
+  const header = archive.subarray(1024 * count, 1024 * count + 512);
+  // The size, and then the checksum, which counts its own field as spaces.
+  header.fill('z', 124, 135).fill(' ', 148, 156);
+  header.write(header.reduce((sum, byte) => sum + byte, 0).toString(8), 148);
+  await expect(readTar(archive)).rejects.toMatchObject(DAMAGED);
+});
+
 it('survives megabytes of empty headers', async () => {
   expect(await readTar(Buffer.alloc(8 * 2 ** 20))).toEqual([]);
 });
