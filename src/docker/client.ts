@@ -46,6 +46,7 @@ export interface VolumeMetadata {
   readonly options: TextMap;
 }
 
+/** The times are milliseconds since 1970, by the clock of the engine. */
 export interface EventQuery {
   readonly sinceMs: number;
   /** The engine waits for a time that its clock has not reached. */

@@ -43,7 +43,6 @@ const UNLIMITED_STOP_SECONDS = 600;
 /** A name that the engine can mistake for the beginning of an ID. It shows IDs with at least 12 characters. */
 const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
 
-/** Asks for past events. The times are milliseconds since 1970, by the clock of the engine. */
 export class HttpDockerClient extends DockerClient {
   readonly #docker: Docker;
 
