@@ -20,7 +20,8 @@ import {
   configurationOf,
   ProjectHost,
 } from '../../../fakes/services/projects/project-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { ctx, type SharedCluster } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
@@ -40,8 +41,8 @@ const second: ComposeFile = {
 
 let shop: ProjectHost;
 
-async function openShop(): Promise<void> {
-  shop = new ProjectHost();
+async function openShop(cluster?: SharedCluster): Promise<void> {
+  shop = new ProjectHost(cluster);
   await shop.start();
   shop.pull('db:1', '');
   shop.pull('web:latest', 'old');
@@ -50,7 +51,7 @@ async function openShop(): Promise<void> {
   await shop.up(first);
 }
 
-beforeEach(openShop);
+beforeEach(() => openShop());
 afterEach(async () => {
   vi.restoreAllMocks();
   await shop.host.close();
@@ -282,11 +283,16 @@ describe('a rollback', () => {
     ['its host is renamed', 'renamed', 'other'],
     ['a second host gets the name of its host', 'web', 'web'],
   ] as const)('succeeds if %s during the copy', async ([, ownName, otherName]) => {
+    // Only a host of a cluster follows the names of hosts.
+    await shop.host.close();
+    const memory = createMemoryState();
+    onTestFinished(() => memory.close());
+    await openShop({ node: 'first', memory, unavailableMs: () => 0 });
     const { node, records: known } = shop.service.deps;
     async function nameHost(id: string, hostname: string): Promise<void> {
       const facts = { address: '127.0.0.1', engineVersion: '', pluginVersion: '', pools: {}, labels: {} };
       const value = records.node.encode({ schema: 1, id, hostname, ...facts });
-      await shop.host.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+      await memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
     }
     await nameHost(node, 'web');
     await expect.poll(() => known.nodeName(node)).toBe('web');

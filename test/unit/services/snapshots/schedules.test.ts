@@ -137,7 +137,7 @@ it('calls neither shared state nor the data plane between two full hours', async
   await checkAt(cluster, '2026-03-01T01');
   const { deps, operations, snapshots } = cluster.plugin('one');
   const calls = [
-    vi.spyOn(operations, 'list'),
+    vi.spyOn(operations, 'running'),
     vi.spyOn(snapshots.service, 'list'),
     vi.spyOn(deps.records, 'fetch'),
     vi.spyOn(deps.records, 'fetchRecord'),

@@ -78,7 +78,7 @@ it('reads neither the repository nor shared state while nothing is due, also aft
   cluster.plugin('one').die();
   await cluster.restart('one');
   cluster.restic.calls.length = 0;
-  const list = vi.spyOn(cluster.plugin('one').operations, 'list');
+  const list = vi.spyOn(cluster.plugin('one').operations, 'running');
   await checkOn(cluster, '2026-03-01');
   expect([cluster.restic.calls, list.mock.calls]).toEqual([[], []]);
 });
@@ -148,7 +148,7 @@ it('removes nothing while a restore reads the repository', async () => {
   const [ended] = await cluster.operations();
   const restore = { ...ended!, kind: 'restore', state: 'running', parameters: { source } } as const;
   const list = vi
-    .spyOn(cluster.plugin('one').operations, 'list')
+    .spyOn(cluster.plugin('one').operations, 'running')
     .mockResolvedValue([{ ...restore, volumes: [] }]);
   await checkOn(cluster, '2026-03-02');
   expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
