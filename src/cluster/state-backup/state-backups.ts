@@ -62,12 +62,15 @@ export class StateBackups {
   async run(ctx: Ctx): Promise<void> {
     const { everyMs } = this.#deps;
     if (everyMs === 0) return;
+    const pollMs = Math.min(POLL_MS, everyMs);
+    // A backup is made just after a poll, so one interval later it is not quite that old.
+    const dueAgeMs = everyMs - pollMs / 2;
     await sleep(FIRST_MS, ctx.signal);
     await runRecurring(ctx, {
       what: 'create a state backup',
-      every: Math.min(POLL_MS, everyMs),
+      every: pollMs,
       run: async () => {
-        if ((await this.list()).every((one) => ageOf(one) >= everyMs)) await this.make(ctx);
+        if ((await this.list()).every((one) => ageOf(one) >= dueAgeMs)) await this.make(ctx);
       },
     });
   }
