@@ -1,8 +1,10 @@
 /**
- * Remembers which operations this host has begun for itself. Any host can write a record, so a record proves nothing about who has asked.
+ * Remembers which operations this host has begun for itself. Any host can write a record, so a record does
+ * not prove who requested the operation.
  *
  * INVARIANTS
- * - The file of an operation exists from before its record until its last step or its `undo` has ended. So a record that is copied or replayed finds none.
+ * - The file of an operation exists from before its record until its last step or its `undo` has ended. So a
+ *   record that is copied or replayed finds none.
  * - The steps get the parameters from the file. So a change of the record cannot redirect them.
  */
 import { mkdir, readdir } from 'node:fs/promises';

@@ -1,4 +1,7 @@
-/** Keeps the volumes of shared pools independent of a host that is lost: their data is still there, so their services must go on. */
+/**
+ * Takes over the volumes of shared pools from a lost host. Their data is still available, so their schedules
+ * and checks must continue.
+ */
 import type { Ctx } from '../context.js';
 import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
@@ -9,7 +12,6 @@ import { isDuplicateNode } from '../volumes/volume-errors.js';
 import type { OperationKind } from './operation.js';
 import type { Operations } from './operations.js';
 
-/** What it takes to stand in for a lost host. */
 export interface LostHostsDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'liveness' | 'failoverAfterMs' | 'duplicate'
@@ -38,7 +40,10 @@ export async function relieveLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<s
   return taken.map(({ name }) => name);
 }
 
-/** All hosts choose the same one. A clone stays with the host that copies it, and an operation keeps the one that it has chosen. */
+/**
+ * All hosts compute the same result. The controller does not change while a clone is copied, or, unless it is
+ * lost, while an operation has reserved the volume.
+ */
 function nextController(deps: LostHostsDeps, volume: VolumeRecord): string | undefined {
   const { liveness, records } = deps;
   const controller = controllerOf(volume) ?? undefined;
@@ -46,11 +51,11 @@ function nextController(deps: LostHostsDeps, volume: VolumeRecord): string | und
   const running = records.nodes().filter((one) => !isUnavailable(liveness, one) && !liveness.isStopped(one));
   const user = running.find((one) => one === records.holder(volume.id));
   if (controller === undefined || isLost(deps, controller)) return user ?? running.toSorted()[0];
-  // The user is known to reach the pool.
+  // Prefers the host that uses the volume, because it is known to reach the pool.
   return volume.reservation === undefined ? (user ?? controller) : controller;
 }
 
-/** Otherwise a snapshot or a backup that was in progress would keep all later ones away, and the removal of the volume too. */
+/** Otherwise an interrupted snapshot or backup would block all later ones, and the removal of the volume. */
 async function endAbandoned(ctx: Ctx, deps: LostHostsDeps, volumes: readonly VolumeRecord[]): Promise<void> {
   const { kinds, operations, records } = deps;
   if (volumes.length === 0 || !records.nodes().some((node) => isLost(deps, node))) return;

@@ -35,7 +35,10 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
   readonly queuesWhenBusy?: boolean;
   /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */
   readonly reservesItself?: boolean;
-  /** It replaces no data. So if its host is lost, another one cancels it for a volume of a shared pool. `undo` then runs late. */
+  /**
+   * Set it only if the kind replaces no data. If its host is lost, another host then cancels it for volumes
+   * in shared pools. `undo` runs when its host returns.
+   */
   readonly endsWithItsHost?: boolean;
   /** For `endsWithItsHost`: the volume that it is about, if it does not reserve that. */
   unreservedVolume?(parameters: Parameters): VolumeKey;
@@ -55,11 +58,11 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
 export interface Retry<Parameters = unknown, Checkpoint = unknown> {
   /** Replaces `isTemporary`. Any other error fails the operation. */
   on?(error: AppError, operation: RunningOperation<Parameters, Checkpoint>): boolean | Promise<boolean>;
-  /** The step begins at most so often. An attempt that a crash has ended counts too. */
+  /** The maximum number of attempts. An attempt that a crash has ended counts too. */
   readonly attempts?: number;
   /**
-   * The step fails when its attempts have failed for so long. One that reports more progress than all before it
-   * starts that time again, and so does a restart of the plugin.
+   * The step fails when its attempts have been failing for this long. The time starts over when an attempt
+   * gets further than all before it, and when the plugin restarts.
    */
   readonly forMs?: number;
   /** Returns false if `forMs` does not apply to this failure, because it would not be safe to give up. */
@@ -70,7 +73,7 @@ export interface Retry<Parameters = unknown, Checkpoint = unknown> {
   readonly backoff?: Backoff;
 }
 
-/** For a step that must succeed in the end, whatever is in its way now. */
+/** For a step that must eventually succeed, whatever the error. */
 export const RETRY_ALWAYS: Pick<Retry, 'on'> = { on: () => true };
 export const RETRY_NEVER: Pick<Retry, 'on'> = { on: () => false };
 
@@ -101,7 +104,7 @@ export interface RunningOperation<Parameters, Checkpoint = unknown> {
   /** Undefined unless another operation has begun this one. */
   readonly parent: Parent | undefined;
   readonly children: Children;
-  /** Stops containers, which then run again however the operation ends. */
+  /** Stops containers. They are restarted however the operation ends. */
   readonly containers: OperationContainers;
   /**
    * Waits until the parent is in the step that it has named. Returns at once if there is none.

@@ -21,7 +21,6 @@ import {
 } from './operation.js';
 import { ResultExpiry } from './results.js';
 
-/** Where the records of operations and volumes are. */
 export interface OperationsDeps {
   readonly state: State;
   readonly records: VolumeRecords;
@@ -38,7 +37,7 @@ export interface AwaitedStep {
 /** The record of an operation whose kind is known. */
 export type OperationWith<Parameters> = OperationRecord & { readonly parameters: Parameters };
 
-/** A watch reports each change. This only limits the wait if the watch is broken. */
+/** The watch reports each change. This interval matters only if the watch is broken. */
 const RECHECK_MS = 5000;
 
 /** Reads and changes the records of operations in shared state. */
@@ -85,7 +84,7 @@ export class Operations {
     return (await this.#unfinished(ctx)).filter(({ state }) => state === 'running');
   }
 
-  /** Returns the running operations of one kind, for a command that follows the one that it repeats. */
+  /** Returns the running operations of one kind, so that a repeated command can follow the existing one. */
   async runningOf<Parameters>(
     ctx: Ctx,
     kind: Pick<KindShapes<Parameters>, 'name' | 'parameters'>,
@@ -226,7 +225,7 @@ export class Operations {
       if (now.state !== 'running') return { ...now, ending: null };
       return { ...now, state, ending: null, endedAt, error: state === 'failed' ? now.error : '' };
     });
-    // A later sweep makes up for a failure.
+    // If this fails, a later sweep catches up.
     await this.#expiry.sweep(ctx).catch(() => undefined);
     return ended;
   }
@@ -247,7 +246,10 @@ export class Operations {
     }
   }
 
-  /** The runner checks this again in a transaction. Here it only spares users an operation that fails at once. */
+  /**
+   * An early check, so that users do not get an operation that fails at once. The runner checks again in a
+   * transaction.
+   */
   async #freeVolume(
     ctx: Ctx,
     name: string,
@@ -266,7 +268,10 @@ export class Operations {
     return ended;
   }
 
-  /** A parent that cleans up must see all of its children, so even a late write may not add one. */
+  /**
+   * Returns the condition that the parent is still advancing. A parent that cleans up must see all its
+   * children, so none may be added late.
+   */
   async #whileAdvancing(ctx: Ctx, parentId: string): Promise<Comparison> {
     const entry = await this.#entry(ctx, parentId);
     if (isAdvancing(records.operation.decode(entry.key, entry.value))) return unchanged(entry.key, entry);

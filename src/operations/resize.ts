@@ -19,7 +19,6 @@ import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import { type OperationKind, RETRY_NEVER, type RunningOperation } from './operation.js';
 import type { Operations } from './operations.js';
 
-/** What a resize works with. */
 export interface ResizeDeps extends Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'liveness'> {
   readonly upkeep: Pick<Upkeep, 'followGrowth'>;
 }
@@ -34,7 +33,6 @@ const POLL_MS = 100;
 /** A resize cannot be canceled, so it must not keep its volume reserved for ever. The growth goes on without it. */
 const GROWTH_TIMEOUT_MS = 120_000;
 
-/** Returns the kind of operation that makes a volume larger. */
 export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
   return {
     name: 'resize',
@@ -57,7 +55,8 @@ export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
 /**
  * Begins a resize, from any host.
  * @param size as the user has typed it
- * @throws `invalid_argument` for a wrong or smaller size; `unavailable` if the host with the data is; what `Operations.begin` throws
+ * @throws `invalid_argument` for a wrong or smaller size; `unavailable` if the host with the data is down;
+ *   what `Operations.begin` throws
  */
 export async function beginResize(
   ctx: Ctx,
@@ -125,7 +124,8 @@ async function extendData(ctx: Ctx, deps: ResizeDeps, resize: Resize): Promise<v
   const { name, growthFailure } = volume;
   const why =
     growthFailure ?? `has not grown yet. The plugin keeps trying: see "docker volume inspect ${name}"`;
-  // The operation reports the refusal. The volume is as it was, so its status must not show it for ever.
+  // Clears the failure, because the operation reports it. The volume is unchanged, so its status must not
+  // keep showing it.
   await deps.records.change(ctx, volume, (now) => ({ ...now, growthFailure: undefined }));
   throw new AppError('conflict', `volume ${name} ${why}`);
 }

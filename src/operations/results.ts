@@ -2,8 +2,8 @@
  * Deletes the records of operations that have ended.
  *
  * INVARIANTS
- * - No date counts, because any clock may be wrong. The age of a result is how long this process has known it,
- *   by the monotonic clock. So a restart keeps results longer, never shorter.
+ * - Timestamps are ignored, because any clock may be wrong. The age of a result is how long this process has
+ *   known it, by the monotonic clock. So a restart keeps results longer, never shorter.
  * - A child stays as long as its parent, which finds it by ID after a crash.
  */
 import type { Ctx } from '../context.js';

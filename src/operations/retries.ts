@@ -17,9 +17,9 @@ export class Attempts {
   readonly step: string;
   readonly #retry: Retry;
   #number = 0;
-  /** The most that any attempt has done. */
+  /** The furthest progress of any attempt. */
   #doneBytes = 0;
-  /** When an attempt has first failed after that. */
+  /** The time of the first failure since that progress. */
   #failingSinceMs: number | null = null;
 
   constructor(step: string, retry: Retry = {}) {
@@ -33,7 +33,7 @@ export class Attempts {
 
   /**
    * @param number from the record of the operation, which also counts the attempts of earlier processes
-   * @throws `conflict` if the last attempt has left no verdict, as after a crash
+   * @throws `conflict` if all attempts are used up, because a crash has interrupted the last one
    */
   begin(kind: string, number: number): void {
     const { attempts = Infinity } = this.#retry;

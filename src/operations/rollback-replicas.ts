@@ -23,7 +23,6 @@ import type { Room } from '../volumes/space/snapshot-space.js';
 import { rejectIfDuplicateNode, missingSnapshotError } from '../volumes/volume-errors.js';
 import type { SnapshotChanges } from '../volumes/snapshot-changes.js';
 
-/** What the host with the data works with. */
 export interface RollbackReplicasDeps extends Pick<
   VolumeDeps,
   'node' | 'duplicate' | 'records' | 'pools' | 'targets' | 'snapshotSpace'
@@ -93,7 +92,9 @@ function describeSource({ name, fileSystemBytes, sizeBytes }: Snapshot): Exchang
   return { name, fileSystemBytes: fileSystemBytes ?? sizeBytes };
 }
 
-/** The space that prepared data will need when containers overwrite it. No volume may take that before the switch. */
+/**
+ * The space that the prepared data will need when containers overwrite it. It is reserved until the switch.
+ */
 interface Claim {
   readonly room: Room;
   readonly purpose: 'copy' | 'exchange';
@@ -227,8 +228,9 @@ export class RollbackReplicas {
   }
 
   /**
-   * A rollback keeps what it replaces, so it needs some data, however damaged. Without any, only the pool can say how to get it back.
-   * @throws `conflict`, because a retry would wait for the user for ever
+   * A rollback keeps the data that it replaces, so that data must exist, even if damaged. If it is missing,
+   * the pool's error names the remedy.
+   * @throws `conflict`, because retrying cannot succeed without the user
    */
   async #requireData(volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);

@@ -42,7 +42,6 @@ import type { Suspensions } from './suspension/suspensions.js';
 import type { LinkCalls } from '../cluster/link/link.js';
 import type { OwnEvents } from '../docker/own-events.js';
 
-/** What is needed to run the operations of this host. */
 export interface RunnerDeps {
   /** This host. */
   readonly node: string;
@@ -69,7 +68,7 @@ const RETRY = { minMs: 500, maxMs: 30_000 };
 export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   const runs = new Map<string, Run>();
   const watch = deps.state.watch(keys.operations, (event) => {
-    // A result matters only if this host still runs its operation, which somebody else has ended then.
+    // A result is relevant only if this host is still running the operation. Then another host has ended it.
     const isRelevant = ({ key }: Entry) =>
       !key.startsWith(keys.operationResults) || runs.has(key.slice(keys.operationResults.length));
     const changed = records.operation.decodeAll(putEntries(event).filter(isRelevant));
@@ -95,7 +94,10 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   });
 }
 
-/** Ends an attempt whose failure is recorded. It hides the code of that failure, which may be `not_found`. */
+/**
+ * Ends an attempt whose failure is already recorded. It hides the error code, because `not_found` would be
+ * mistaken for a missing record.
+ */
 class RetryLater extends Error {
   readonly pauseMs: number | undefined;
 
@@ -105,7 +107,7 @@ class RetryLater extends Error {
   }
 }
 
-/** One operation, from where its record says that it is to its end. */
+/** Runs one operation from the step in its record to its end. */
 class Run {
   readonly #deps: RunnerDeps;
   readonly #begun: OperationRecord;
@@ -143,7 +145,8 @@ class Run {
       let pauseMs = backoff.nextMs();
       try {
         const { state, error } = await this.#follow(ctx);
-        // Another host may have ended it. Do not wait: until this returns, a record that is restored gets no new run.
+        // Removes the request here too, because another host may have ended the operation. Not awaited: until
+        // this method returns, a restored record cannot start a new run.
         this.#deps.localRequests.remove(id).catch((err: unknown) => {
           ctx.log.warn({ operation: id, err }, 'cannot remove the request of the operation');
         });
@@ -154,7 +157,7 @@ class Run {
         if (err instanceof RetryLater) pauseMs = err.pauseMs ?? pauseMs;
         ctx.log.debug({ operation: id, err }, 'the operation cannot continue yet: retrying');
       }
-      // A cancellation ends one pause.
+      // A cancellation cuts the current pause short, but not later ones.
       const { signal } = this.#interruption;
       await sleep(
         Math.min(pauseMs, this.#deps.longestPauseMs ?? Infinity),
@@ -228,7 +231,7 @@ class Run {
           () => null,
           (reason: unknown) => attempts.judge(AppError.from(reason), running),
         );
-        // Not awaited: the clause below must not judge a failure to record this one.
+        // Not awaited, so that the catch clause below does not treat its rejection as a failure of the step.
         if (verdict) return this.#recordFailure(life, verdict);
         await failPoint(`after ${kind.name}: ${step.name}`);
       }
@@ -272,8 +275,8 @@ class Run {
   }
 
   /**
-   * Resumes the containers if no step has done that, and adds to the result what has become of them.
-   * @returns true if one does not run
+   * Resumes the containers unless a step has done that, and adds their state to the result.
+   * @returns true if a container does not run
    */
   async #settleContainers(ctx: Ctx, { ending, volumes }: OperationRecord): Promise<boolean> {
     const containers = this.#containers;
@@ -345,8 +348,8 @@ class Run {
   }
 
   /**
-   * While it waits, the record says for what. It keeps no volume meanwhile, because the move of a project keeps each of its volumes
-   * until it has all.
+   * Waits until all volumes can be reserved, and records what it waits for. It holds none meanwhile, to avoid
+   * a deadlock with a project move, which holds each volume until it has all.
    */
   async #reserveWhenFree(ctx: Ctx, { queuesWhenBusy }: OperationKind): Promise<void> {
     let recorded = '';
@@ -374,7 +377,7 @@ class Run {
     }
   }
 
-  /** All operations begin in the same order, so of two that begin at once, one gets all its volumes. */
+  /** All operations reserve in the same order, so if two start at once, one gets all its volumes. */
   #sortedVolumes(): VolumeKey[] {
     return this.#begun.volumes.toSorted((one, other) => (one.name < other.name ? -1 : 1));
   }
@@ -449,6 +452,6 @@ function enter(
   const entered = { ...now, step: name, canCancel: now.canCancel && !isPointOfNoReturn, progress: null };
   if (now.step === name) return { ...entered, attempts: now.attempts + 1 };
   const node = step.runsOn?.(running) ?? now.node;
-  // Another host enters the step once more, and that is its first attempt.
+  // The next host enters the step again, which counts as the first attempt.
   return { ...entered, error: '', node, attempts: node === now.node ? 1 : 0 };
 }

@@ -32,7 +32,9 @@ export interface Schedule {
 export interface DueRun {
   /** The process does not repeat a run that is `done` within the same hour, day, week or month. */
   readonly period: Period;
-  /** All that a user may change to mend a failure. If this text changes, earlier runs no longer count. */
+  /**
+   * All settings that a user may change to fix a failure. If this text changes, earlier runs no longer count.
+   */
   readonly settings: string;
   /** A run that throws has `failed`. */
   run(ctx: Ctx, attempt: Attempt): Promise<Outcome>;
@@ -44,7 +46,7 @@ export type Outcome = 'done' | 'failed' | 'postponed';
 export interface Attempt {
   /** How many runs before this one have failed in a row. */
   readonly failures: number;
-  /** Lets another subject that was a part of this run wait for its retry too. */
+  /** Applies the backoff to another subject that was part of this run. */
   readonly failAlso: (subject: string) => void;
 }
 
@@ -103,7 +105,7 @@ export class ScheduleQueue {
   async check(): Promise<void> {
     if (!this.#trustsRecords()) return;
     const subjects = new Set(this.#schedule.subjects());
-    // A run changes what is due. To forget its subject meanwhile would lose its failure.
+    // Keeps running subjects: a run changes what is due, and forgetting its subject would lose its failure.
     const { running } = this.#queue;
     for (const known of this.#occasions.keys())
       if (!subjects.has(known) && !running.has(known)) this.#forget(known);

@@ -1,4 +1,4 @@
-/** Lets an operation get its volumes for itself: finds their containers on whichever host, and suspends them. */
+/** Gives an operation exclusive use of its volumes: finds their containers on any host, and suspends them. */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { restartObstacles, type RunningContainer } from '../docker/container-state.js';
@@ -33,7 +33,6 @@ export function serveVolumeUsers(ctx: Ctx, link: LinkRoutes, engine: Pick<Engine
   link.serveRequest(ctx, usersRoute, (caller, { input }) => engine.runningUsers(caller, input));
 }
 
-/** What it takes to reach the users of volumes. */
 export interface VolumeUsersDeps extends Pick<VolumeDeps, 'records' | 'liveness'> {
   readonly link: Pick<LinkCalls, 'request'>;
   /** Frees a volume whose user has been unavailable for long. */
@@ -56,7 +55,7 @@ interface UsersOnHost {
 }
 
 const POLL_MS = 200;
-/** A release first writes the page cache, and a lost host keeps its volumes for FAILOVER_AFTER. */
+/** Releasing a volume first flushes the page cache, and a lost host keeps its volumes for FAILOVER_AFTER. */
 const RELEASE_MS = 120_000;
 /** More rounds mean that a program keeps starting containers. */
 const MOST_STOPS = 5;
@@ -106,8 +105,8 @@ export class VolumeUsers {
   }
 
   /**
-   * Also asks the last user of a free volume: a container that keeps crashing has no mount between two starts. A host that does not
-   * answer counts as having no containers, because its attachment still protects them.
+   * Also asks the last user of a free volume, because a container in a crash loop has no mount between two
+   * starts. A host that does not answer counts as having no containers; its attachment still protects them.
    */
   async #find(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<UsersOnHost[]> {
     const { link, liveness, records } = this.#deps;

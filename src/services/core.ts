@@ -100,7 +100,7 @@ export interface Core {
   readonly grower: Grower;
   readonly hostPathOf: HostPathOf;
 
-  // The settings that the parts of volumes/ expect beside them.
+  // Settings that the code in volumes/ expects as separate fields.
   readonly defaults: Config['defaults'];
   readonly placementDefaults: Config['placement'];
   readonly failoverAfterMs: number;

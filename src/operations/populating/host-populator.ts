@@ -2,9 +2,11 @@
  * Implements `Populator`.
  *
  * INVARIANTS
- * - The field `populating` of the volume's record keeps containers away. Unlike a reservation, it outlasts the operation.
- * - A note on this host exists from before that field is set until the files are complete. Restored records can bring the field and
- *   the operation back when containers have long written to the volume. Without its note, an operation neither writes nor deletes.
+ * - The field `populating` of the volume's record keeps containers away. Unlike a reservation, it outlasts
+ *   the operation.
+ * - A note on this host exists from before that field is set until the files are complete. A restore of older
+ *   records can bring back the field and the operation long after containers have written to the volume. So
+ *   an operation without its note neither writes nor deletes.
  */
 import { createHash } from 'node:crypto';
 import { mkdir, rm, stat } from 'node:fs/promises';
@@ -34,7 +36,6 @@ import type { RollbackReplicas } from '../rollback-replicas.js';
 import type { Population, Populator, VolumeToCreate } from './populator.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
-/** What it takes to populate the volumes of this host. */
 export interface PopulatorDeps
   extends
     PlaceDeps,
@@ -91,7 +92,7 @@ export class HostPopulator implements Populator {
     const earlier = volume.populating;
     if (earlier?.operation === operation && earlier.snapshot !== undefined) return earlier.snapshot;
     await this.#addNote(population);
-    // An earlier operation may have left incomplete files. Then its snapshot has the data that counts.
+    // An earlier operation may have left incomplete files. Then its snapshot has the original data.
     const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, population, volume));
     await failPoint('after populating has taken its snapshot');
     await records.change(ctx, volume, (now) => ({ ...now, populating: { operation, kind, node, snapshot } }));
@@ -111,7 +112,8 @@ export class HostPopulator implements Populator {
     const mountpoint = paths.mountpoint(volume.id);
     const onHost = hostPathOf(mountpoint);
     if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
-    // The engine follows links in the path of each job, and another host can replace the file system between two jobs.
+    // Holds the data directory open. The engine resolves the path again for each job, and another host could
+    // replace the file system in between.
     const data = await fileSystems.holdData(mountpoint);
     const result = await work(path.join(onHost, DATA_DIRECTORY)).finally(() => data[Symbol.asyncDispose]());
     await fileSystems.flush(ctx, mountpoint);
@@ -184,7 +186,7 @@ export class HostPopulator implements Populator {
     return name;
   }
 
-  /** It does not ask who has the volume, as a removal does: no container has ever mounted it. */
+  /** Unlike a normal removal, it does not check for users: no container has ever mounted the volume. */
   async #delete(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
     const { node, records, work } = this.#deps;
     await records.unreserve(ctx, volume.name, population.operation);
@@ -253,7 +255,7 @@ export class HostPopulator implements Populator {
     return volume;
   }
 
-  /** The name of a volume can be too long for that of a file. */
+  /** Hashes the volume's name, which can be too long for a file name. */
   #noteOf({ operation, volume }: Population): string {
     const { paths } = this.#deps;
     const digest = createHash('sha256').update(volume).digest('hex').slice(0, 16);
@@ -278,7 +280,10 @@ export class HostPopulator implements Populator {
   }
 }
 
-/** Returns what the snapshot of the former data names as its operation. A rollback would take one with the plain ID for its own. */
+/**
+ * Returns the operation ID for the label of the snapshot of the former data. With the plain ID, a rollback
+ * would mistake that snapshot for its own.
+ */
 function firstSnapshotOf({ operation }: Population): string {
   return `${operation}-before`;
 }

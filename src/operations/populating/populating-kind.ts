@@ -12,7 +12,6 @@ import type { VolumeDeps } from '../../volumes/deps.js';
 import { storingNode } from '../../volumes/records/volume.js';
 import { mayAbandonLater, type Population, type Populator } from './populator.js';
 
-/** What such a kind works with. */
 export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly populator: Populator;
   readonly users: VolumeUsers;
@@ -57,7 +56,7 @@ export interface PopulatingDefinition<Source> {
   readonly step: string;
   /** Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of them. */
   populate(ctx: Ctx, operation: RunningPopulation<Source>, directory: string): Promise<void>;
-  /** Finds a reason for a failure before the containers of an existing volume stop. */
+  /** Checks for failures early, before the containers of an existing volume are stopped. */
   check?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void>;
   /** Changes the record of a new volume before that is written. */
   adapt?(volume: VolumeRecord, source: Source): VolumeRecord;
@@ -81,7 +80,6 @@ const checkpointShape = z.object({
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
 
-/** Returns the kind of operation. */
 export function populatingKind<Source>(
   deps: PopulatingKindDeps,
   definition: PopulatingDefinition<Source>,

@@ -28,7 +28,7 @@ export interface VolumeToCreate {
   readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
 }
 
-/** Lets an operation have a volume for itself while its files are incomplete. */
+/** Gives an operation exclusive use of a volume while its files are incomplete. */
 export interface Populator {
   /**
    * Checks the name and the options of a new volume.
@@ -52,8 +52,8 @@ export interface Populator {
    */
   reuse(ctx: Ctx, population: Population): Promise<string>;
   /**
-   * Mounts the volume, calls `work`, waits until the disk has what that has written, and unmounts it. After a crash, `work` finds any part of what
-   * it has written before.
+   * Mounts the volume, calls `work`, flushes its writes to the disk, and unmounts the volume. After a crash,
+   * `work` may find any part of what it wrote before.
    * @param work gets the path on the host of the directory that containers see, for the mount of a job
    */
   write<Result>(

@@ -1,4 +1,7 @@
-/** Ends an operation whose files cannot fit before it writes them. They would empty the trash, and take the last space of other volumes. */
+/**
+ * Fails an operation early if its files cannot fit. Writing them would purge the trash, and use up the space
+ * of other volumes.
+ */
 import type { Ctx } from '../../context.js';
 import type { Pool } from '../../dataplane/pools/pool.js';
 import { reserveOf, shortfallOf } from '../../dataplane/pools/pool-space.js';
@@ -8,7 +11,6 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { replicaOf } from '../../volumes/records/volume.js';
 
-/** What it takes to measure the room of a pool. */
 export type RoomDeps = Pick<VolumeDeps, 'records' | 'pools' | 'trash'>;
 
 /** A volume of this host, and what its new files will take. They replace those that it has. */
@@ -18,7 +20,8 @@ export interface SpaceNeed {
 }
 
 /**
- * Checks that the pools have room for the files of all volumes together. The trash does not count as free: its user decides about it.
+ * Checks that the pools have room for the files of all volumes together. The trash does not count as free
+ * space, because the user decides whether to purge it.
  * @param otherwise what the user can do in place of freeing space
  * @throws `no_space`
  */
@@ -52,8 +55,8 @@ export async function rejectUnlessRoom(
 }
 
 /**
- * An existing volume gets a snapshot first, and returns to it after a failure. Nothing claims the space for a
- * rollback in place, which writes the old data once more.
+ * An existing volume gets a snapshot first, and is rolled back after a failure. A rollback in place writes
+ * the old data again, and nothing else reserves space for that.
  */
 function needsRoomToUndo(pool: Pool, volume: VolumeRecord): boolean {
   return (

@@ -23,7 +23,7 @@ const containerShape = savedContainerShape.extend({
    * - `removed`: a user has removed it, so it does not come back.
    */
   state: z.enum(['kept', 'toCreate', 'creating', 'removed']),
-  /** It went missing, and not by the hand of its operation. */
+  /** The container went missing, and its operation did not remove it. */
   isPruned: z.boolean(),
   /** The plugin may have taken its restart policy away. `spec` has the policy. */
   isRestartOff: z.boolean(),
@@ -42,7 +42,7 @@ const recordShape = z.object({
   networks: z.array(savedNetworkShape).readonly(),
   /** The engine may still be stopping containers. */
   isStopping: z.boolean(),
-  /** Why only the operation itself may resume the containers, or null. */
+  /** Why only the operation itself may resume the containers. Null if it is always safe to resume them. */
   danger: z.string().nullable(),
   /** What users should know, such as that a container has lost its logs. */
   notes: z.array(z.string()).readonly(),

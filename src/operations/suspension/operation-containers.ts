@@ -93,7 +93,10 @@ export class OperationContainers {
     await this.#deps.suspensions.suspend(ctx, this.#id, containers, options);
   }
 
-  /** Keeps prunes from more images and volumes of this host than the suspended containers use, until `resume`. */
+  /**
+   * Protects additional images and volumes of this host from prunes until `resume`. Those of suspended
+   * containers are already protected.
+   */
   async pin(ctx: Ctx, objects: DockerObjects): Promise<void> {
     await this.#addNode(ctx, this.#deps.node);
     await this.#deps.suspensions.use(this.#id, (suspension) => suspension.pin(ctx, objects));
@@ -110,9 +113,9 @@ export class OperationContainers {
   }
 
   /**
-   * Says that these containers take the place of the suspended ones of this host, which the caller removes.
-   * `resume` creates those that do not exist then.
-   * @param networks theirs, in case a prune has taken them already
+   * Registers these containers as the replacements of this host's suspended ones, which the caller removes.
+   * `resume` creates any that do not exist.
+   * @param networks the networks of the replacements, in case a prune has already removed them
    */
   async replace(
     ctx: Ctx,

@@ -1,8 +1,8 @@
 /**
- * Keeps prunes from the images and the local volumes that an operation needs.
+ * Protects the images and local volumes that an operation needs from prunes.
  *
- * `docker system prune` removes the stopped containers, and then all that no container uses. Only a container
- * that runs protects anything from it. So each image and each volume gets one, its pin. A pin runs a static
+ * `docker system prune` removes the stopped containers, and then all that no container uses. Only a running
+ * container protects an object. So each image and each volume gets one, called its pin. A pin runs a static
  * program of the plugin that does nothing, so no code of the image runs.
  *
  * The directory of a pin exists from before its container is created until that is gone.

@@ -1,6 +1,7 @@
 /**
- * Finds out why a suspended container is missing. A prune takes it only because the plugin has stopped it, so it
- * must come back. After `docker rm`, `compose down` or `compose up`, it must not.
+ * Determines why a suspended container is missing. If a prune removed it, that happened only because the
+ * plugin had stopped it, so it must be recreated. After `docker rm`, `compose down` or `compose up`, it must
+ * not.
  */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
@@ -14,7 +15,7 @@ export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
 
 /** A prune needs less time than this for one container. */
 const GAP_MS = 10_000;
-/** On a busy host, other removals may never leave such a gap. */
+/** Limits the wait for a gap. On a busy host, unrelated removals may never pause for that long. */
 const LONGEST_PRUNE_MS = 60_000;
 
 const NUMBER_LABEL = 'com.docker.compose.container-number';
@@ -25,8 +26,8 @@ export async function findRemover(ctx: Ctx, engine: DockerClient, missing: Saved
 }
 
 /**
- * The engine reports each removal in the same way. But a prune removes one container after the other, and then
- * has an event of its own.
+ * The engine reports all removals alike. But a prune removes containers in quick succession, and then sends
+ * its own event.
  * @param events the oldest first
  */
 export function removerOf(container: SavedContainer, events: readonly DockerEvent[], nowMs: number): Remover {

@@ -1,4 +1,4 @@
-/** What a suspended container that exists needs of the engine to run again. */
+/** Prepares and starts suspended containers that still exist. */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { endpointsOf, projectOf } from '../../docker/container-spec.js';
@@ -27,7 +27,10 @@ export async function restoreRestartPolicy(
   if (inspected?.HostConfig.RestartPolicy?.Name === 'no') await engine.setRestartPolicy(ctx, id, saved);
 }
 
-/** A stopped container does not keep a prune from its networks, and knows them by their IDs. */
+/**
+ * A prune can remove the networks of a stopped container. The container refers to them by ID, so it must be
+ * connected to the recreated ones.
+ */
 export async function reconnect(
   ctx: Ctx,
   engine: DockerClient,

@@ -2,8 +2,8 @@
  * The containers that one operation has stopped on this host.
  *
  * INVARIANTS
- * - The file has a container before anything happens to it, and until it runs again. Its image and its local
- *   volumes are pinned for as long.
+ * - The file lists a container from before it is changed until it runs again. Its image and its local volumes
+ *   are pinned for the same time.
  * - Each method finds out from the engine what is left to do. So an outdated file causes at most another stop
  *   and start, and a full disk keeps no container from running.
  * - No container is created without its image and all of its volumes: Docker would make empty ones.
@@ -49,8 +49,8 @@ export interface SuspensionDeps {
 
 export interface SuspendOptions {
   /**
-   * The containers that lose their restart policy until they resume. A starting engine would otherwise start
-   * them: always with the policy `always`, and with `on-failure` if their stop has left an exit code.
+   * The containers that lose their restart policy until they resume. Otherwise a restarted engine would start
+   * those with the policy `always`, and those with `on-failure` and a nonzero exit code.
    */
   readonly withoutRestart?: readonly SavedContainer[];
   /**
@@ -69,7 +69,7 @@ export interface Resumption {
 
 /** A container that starts much later would surprise its user, who may have moved its service meanwhile. */
 const MOST_FAILED_STARTS = 60;
-/** A prune can also take what the plugin has just created. */
+/** A prune can also remove what the plugin has just created. */
 const MOST_PRUNED_STARTS = 5;
 const UNDECIDED_POLL_MS = 200;
 const FETCH_MS = 3000;
@@ -109,8 +109,9 @@ export class Suspension {
   }
 
   /**
-   * Stops the containers, each after those that depend on it. For one that it has already, it keeps what it has
-   * saved at first. After an abort it begins no more stops, but waits for those in progress.
+   * Stops the containers, each after those that depend on it. For a container that is already suspended, it
+   * keeps the configuration saved first. After an abort it starts no more stops, but waits for those in
+   * progress.
    */
   async suspend(
     ctx: Ctx,
@@ -209,7 +210,7 @@ export class Suspension {
       const { id, name, problem, state, wasRunning } = container;
       const mayBeOwn = state === 'creating' && problem === null;
       if (state === 'removed' || mayBeOwn || (await engine.inspect(ctx, 'containers', id)) !== null) continue;
-      // A prune would have taken a stopped container without the operation, too.
+      // A container that was already stopped is not recreated: a prune would have removed it anyway.
       if ((state === 'kept' && !wasRunning) || (await isReplaced(ctx, engine, container))) {
         await this.#change(ctx, container, { state: 'removed' });
         continue;
@@ -231,7 +232,7 @@ export class Suspension {
   }
 
   /**
-   * Lets the containers that ran run again, unless the record names a danger.
+   * Restarts the containers that were running, unless the record names a danger.
    * @throws only if the engine does not answer
    */
   async resume(ctx: Ctx): Promise<Resumption> {
@@ -268,7 +269,10 @@ export class Suspension {
     this.#hasFile = false;
   }
 
-  /** The engine goes on with a stop whose caller is gone. A start before its end would do nothing. */
+  /**
+   * Waits for stops in progress. The engine continues a stop after its caller has gone, and ignores a start
+   * until then.
+   */
   async #finishStops(ctx: Ctx): Promise<void> {
     if (!this.#record.isStopping) return;
     await stopContainers(ctx, this.#deps.engine, this.#record.containers).catch((reason: unknown) => {
@@ -278,7 +282,7 @@ export class Suspension {
     await this.#update(ctx, { isStopping: false });
   }
 
-  /** A mount fails while the cache of this host still has the exclusive hold of the operation. */
+  /** Refreshes the cache, because a mount fails while it still shows the operation's exclusive hold. */
   async #fetchVolumes(caller: Ctx): Promise<void> {
     const ctx = withDeadline(caller, FETCH_MS);
     await Promise.allSettled(this.#record.volumes.map((name) => this.#deps.records.fetch(ctx, name)));
@@ -334,7 +338,10 @@ export class Suspension {
     }
   }
 
-  /** A network that cannot be created may belong to a Swarm, and return by itself. If not, the start says so. */
+  /**
+   * Only logs failures: the network may belong to a Swarm and return by itself. Otherwise the start reports
+   * it.
+   */
   async #restoreNetworks(ctx: Ctx, containers: readonly SuspendedContainer[]): Promise<void> {
     const { engine } = this.#deps;
     const needing = containers.filter(({ state, wasRunning }) => wasRunning || state !== 'kept');
@@ -369,7 +376,7 @@ export class Suspension {
       )
         throw new AppError('conflict', `it was removed, and so was its volume ${volume}`);
     await this.#change(ctx, container, { state: 'creating' });
-    // The tag may mean a newer image by now. That is no reason to update the container, or to take the tag back.
+    // The tag may name a newer image by now. The container keeps its old image, and the tag does not move.
     const id = await restoreContainer(ctx, { engine, isTagKept: () => true }, container);
     const newIds = new Map([[container.id, id]]);
     const containers = this.#record.containers.map((one): SuspendedContainer => {
@@ -462,7 +469,7 @@ export class Suspension {
     if (dropped.length > 0) await this.#update(ctx, { containers });
   }
 
-  /** For a change that must not take effect unless the disk has it. */
+  /** Throws if the write fails. For changes that must be on the disk before they take effect. */
   async #commit(changes: Partial<SuspensionRecord>): Promise<void> {
     const record = { ...this.#record, ...changes };
     await this.#deps.files.write(this.#operation, record).catch((reason: unknown) => {
@@ -472,7 +479,7 @@ export class Suspension {
     this.#hasFile = true;
   }
 
-  /** For a change that the next process can find out again. */
+  /** Only logs a failed write. For changes that the next process can derive again. */
   async #update(ctx: Ctx, changes: Partial<SuspensionRecord>): Promise<void> {
     this.#record = { ...this.#record, ...changes };
     await this.#deps.files.write(this.#operation, this.#record).catch((err: unknown) => {

@@ -1,9 +1,9 @@
 /**
- * Has the suspensions of this host, and resumes those that their operations have left behind.
+ * Manages the suspensions of this host, and resumes those that their operations have left behind.
  *
  * INVARIANTS
- * - Containers resume when their operation asks for it, or else when it has ended in whatever way. The users of
- *   volumes also resume when the reservation has ended.
+ * - Containers resume when their operation asks for it, or else when it has ended in whatever way. The users
+ *   of volumes also resume when the reservation has ended.
  * - A container is in one suspension at most: that of the operation which has stopped it last.
  * - Other hosts can suspend and resume only the users of volumes that their operation has reserved, and the
  *   containers that share the namespaces of these.
@@ -98,7 +98,7 @@ export class Suspensions {
     return problems.length === 0 ? {} : { suspension: problems.join('. Also, ') };
   }
 
-  /** Lets `work` have the suspension of an operation for itself. */
+  /** Runs `work` with exclusive access to the suspension of an operation. */
   async use<Result>(operation: string, work: (suspension: Suspension) => Promise<Result>): Promise<Result> {
     await this.#loaded;
     return this.#locks.run(operation, this.#life.signal, async () => {
@@ -177,7 +177,7 @@ export class Suspensions {
   #check(operation: string): Promise<NextRun> {
     const ctx = this.#life;
     return this.use(operation, async (suspension) => {
-      // That is how users dismiss a problem.
+      // Users dismiss a problem by deleting the file.
       if (suspension.problems.length > 0 && !(await this.#parts.files.has(operation)))
         await suspension.end(ctx);
       if (!suspension.exists) return null;

@@ -1,8 +1,8 @@
 /**
  * Says whether the backups of a volume have failed or are overdue.
  *
- * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, also if the host with the data, or its
- * schedule, does not run.
+ * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, even if the host
+ * with the data is down or its schedule is stuck.
  */
 import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
@@ -29,7 +29,7 @@ export interface BackupProblem {
     | 'verification failed'
     | 'verification overdue'
     | 'retention failed';
-  /** Continues "volume db: ". */
+  /** Completes a message that starts with "volume db: ". */
   readonly text: string;
 }
 
@@ -43,7 +43,10 @@ export interface BackupHealth extends BackupSummary {
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
-/** The longest time between two runs, and how much later a run may end: it takes time, and waits for those of other volumes. */
+/**
+ * `everyMs` is the longest time between two runs. `graceMs` is how late a run may finish: it takes time, and
+ * it may wait for the runs of other volumes.
+ */
 const limits: Readonly<Record<Period, { readonly everyMs: number; readonly graceMs: number }>> = {
   hourly: { everyMs: HOUR_MS, graceMs: HOUR_MS },
   daily: { everyMs: DAY_MS, graceMs: 6 * HOUR_MS },
@@ -51,14 +54,14 @@ const limits: Readonly<Record<Period, { readonly everyMs: number; readonly grace
   monthly: { everyMs: 31 * DAY_MS, graceMs: DAY_MS },
 };
 
-/** Judges the backups of a volume. Never throws: a damaged default must not keep Docker from listing volumes. */
+/** Never throws: a damaged default must not prevent Docker from listing volumes. */
 export function backupHealthOf(records: CachedRecords, volume: VolumeRecord): BackupHealth {
   const defaults = knownDefault(records);
   const plan = backupPlanOf(volume, defaults);
   return { ...summaryOf(volume), plan, problems: problemsOf(volume, plan, defaults, Date.now()) };
 }
 
-/** Judges all volumes of the cluster that have or should have backups, by their names. */
+/** Returns the health of each volume that has backups or should have them, by volume name. */
 export function backupHealthOfAll(
   records: CachedRecords & Pick<KnownVolumes, 'volumes'>,
 ): Record<string, BackupHealth> {
@@ -70,7 +73,9 @@ export function backupHealthOfAll(
   );
 }
 
-/** Returns the summary after the user has changed these options. Who ends a schedule has dealt with its failure. */
+/**
+ * Returns the summary after the user has changed these options. Turning a schedule off clears its failure.
+ */
 export function withChangedPlan(
   summary: BackupSummary,
   { backupSchedule, backupVerification }: Partial<BackupFields>,
@@ -83,21 +88,24 @@ export function withChangedPlan(
   };
 }
 
-/** Returns the summary after the user has released the drops that it has; with `isForGood`, also all later ones. */
+/**
+ * Returns the summary after the user has released the current size drops. `isForGood` also releases future
+ * ones.
+ */
 export function withReleasedDrops(summary: BackupSummary, isForGood: boolean): BackupSummary {
   const earlier = summary.releasedDrops === 'all' ? undefined : summary.releasedDrops;
   const releasedDrops = isForGood ? 'all' : (summary.drops?.at(-1)?.after ?? earlier);
   return { ...summary, drops: undefined, releasedDrops };
 }
 
-/** Returns the sequence number of the backup in this repository before which the user has released all drops. */
+/** Returns the sequence number in this repository up to which the user has released all size drops. */
 export function releasedUpTo(summary: BackupSummary, repositoryId: string): number {
   const released = summary.releasedDrops;
   if (released === 'all') return Infinity;
   return released?.repositoryId === repositoryId ? released.sequence : 0;
 }
 
-/** Describes a drop. Continues "volume db: ". */
+/** The text completes a message that starts with "volume db: ". */
 export function describeDrop({ before, fromBytes, toBytes }: SizeDrop): string {
   const sizes = `from ${roundSize(fromBytes).text} to ${roundSize(toBytes).text}`;
   return `its files have shrunk ${sizes}, so backup ${before.id.slice(0, 8)} of ${before.at} does not expire`;
@@ -137,7 +145,7 @@ function describeDamage(volume: VolumeRecord): string | undefined {
   return damage && damage.repository === last?.repository ? damage.reason : undefined;
 }
 
-/** One failure is no problem: the long backup of another host can hold the lock of the repository. */
+/** A single failure is not reported: a long backup of another host may have held the repository's lock. */
 function describeFailedRetention(volume: VolumeRecord, plan: BackupPlan): string | undefined {
   const failure = summaryOf(volume).retentionFailure;
   if (failure === undefined || failure.count < 2 || plan.schedule.size === 0) return undefined;
@@ -167,7 +175,7 @@ function describeLast(at: string | undefined, nowMs: number): string {
     : last;
 }
 
-/** A time from a wrong clock does not count. Otherwise it would hide missing backups until that time has come. */
+/** Ignores a time in the future. It comes from a wrong clock, and would hide missing backups until then. */
 function isOverdue(period: Period, lastAt: string | undefined, since: string, nowMs: number): boolean {
   const { everyMs, graceMs } = limits[period];
   const isWithin = (time: string, ms: number) =>

@@ -26,7 +26,7 @@ export interface BackupPlan {
   readonly verificationSince: string;
 }
 
-/** Returns the plan of a volume. Each of its options wins against the default. */
+/** Returns the plan of a volume. Its own options override the cluster's default. */
 export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): BackupPlan {
   const own = backupFields.of(volume);
   const followed = own.backupSchedule === '' ? defaults : null;
@@ -51,7 +51,10 @@ export function schedulesOf({
   };
 }
 
-/** Returns the valid ones among the `schedulesOf` a backup, which anybody with its password can have written. */
+/**
+ * Returns the valid schedules of a backup's description. Anybody with the repository's password can forge
+ * them.
+ */
 export function parseSchedules(texts: Readonly<Record<string, string>> = {}): Record<string, string> {
   return schedulesOf({
     schedule: parseSchedule(texts['backup'] ?? '') ?? new Map<Period, number>(),
@@ -60,8 +63,8 @@ export function parseSchedules(texts: Readonly<Record<string, string>> = {}): Re
 }
 
 /**
- * Returns `OPTION=VALUE` for each schedule that a restored volume had, and for which the user has not chosen a value since, neither
- * for the volume nor as the default. `none` is a choice too.
+ * Returns `OPTION=VALUE` for each schedule that a volume had before its restore, unless the user has set that
+ * option since, on the volume or as the default. `none` counts as a value.
  */
 export function lostSchedulesOf(
   former: Readonly<Record<string, string>> | undefined,
@@ -93,7 +96,7 @@ export function missingRepositoryError(name: string, existing: readonly string[]
 }
 
 /**
- * Checks the value of the option `backup-repo`, so that a typing error does not wait for the first backup.
+ * Checks the option `backup-repo`, so that a typo is reported now and not at the first backup.
  * @throws `invalid_argument`
  */
 export function checkRepositoryOption(records: CachedRecords, name = ''): void {

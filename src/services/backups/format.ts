@@ -1,8 +1,11 @@
 /**
- * What a backup looks like in a restic repository. Users rely on this format when they restore with plain restic, so it only grows.
+ * What a backup looks like in a restic repository. Users rely on this format when they restore with plain
+ * restic, so changes must be backward compatible.
  *
- * - The backup of a volume is one restic snapshot with the host `VOLUME`. It has the files in `/data`, and `/openebs/volume.json`.
- * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same files below `/files`.
+ * - The backup of a volume is one restic snapshot with the host `VOLUME`. It has the files in `/data`, and
+ *   `/openebs/volume.json`.
+ * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same
+ *   files below `/files`.
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID lacks files.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
@@ -23,12 +26,14 @@ export const PROJECT_FILE = '/openebs/project.json';
 export const PROJECT_FILES_PATH = '/files';
 /** Each backup of the plugin has this tag. The plugin ignores all other snapshots of a repository. */
 export const OWN_TAG = 'openebs';
-/** Begins the tag of a snapshot that disowns another one, whose ID follows. An append-only repository allows no other way. */
+/**
+ * The tag prefix of a snapshot that marks another one as incomplete; the other's ID follows. An append-only
+ * repository does not allow deleting it.
+ */
 export const INCOMPLETE_TAG = 'incomplete=';
 /** Begins the tag that says how many regular files a snapshot must have. */
 export const FILES_TAG = 'files=';
 
-/** Checks a `VolumeDescription`. */
 export const volumeDescriptionShape = z.object({
   schema: z.literal(1),
   name: z.string(),
@@ -36,9 +41,12 @@ export const volumeDescriptionShape = z.object({
   options: z.record(z.string(), z.string()),
   /** Docker's labels of the volume. */
   labels: z.record(z.string(), z.string()),
-  /** The options as Docker has kept them from the create. Compose 1 rejects a volume if they differ from its file. */
+  /**
+   * The options that Docker stored when it created the volume. Compose 1 rejects a volume if they differ from
+   * the Compose file.
+   */
   dockerOptions: z.record(z.string(), z.string()).optional(),
-  /** What the volume took from its pool. Unlike the size of the backup, it leaves holes out. */
+  /** The space that the volume used in its pool. Unlike the size of the backup, it excludes holes. */
   allocatedBytes: z.number().optional(),
   /** The values of `backup` and `backup-verify` that applied to it, also those from the cluster's default. */
   schedules: z.record(z.string(), z.string()).optional(),
@@ -48,7 +56,6 @@ export const volumeDescriptionShape = z.object({
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
 
-/** Checks a `ProjectDescription`. */
 export const projectDescriptionShape = z.object({
   schema: z.literal(1),
   name: z.string(),
@@ -64,7 +71,6 @@ export const projectDescriptionShape = z.object({
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
 
-/** Checks a `BackupIdentity`. */
 export const identityShape = z.object({
   type: z.enum(['volume', 'project']),
   /** Name of the volume or of the project. */
@@ -81,9 +87,14 @@ export const identityShape = z.object({
   periods: z.array(z.string()).readonly().optional(),
   /** With `periods`: higher than that of each earlier one in its series, whatever the clock says. */
   sequence: z.int().optional(),
-  /** With `periods`: when it was found to be due, by the clock of the host that follows the schedule. RFC 3339. */
+  /**
+   * With `periods`: when the backup became due, by the clock of the host that runs the schedule. RFC 3339.
+   */
   due: z.string().optional(),
-  /** The ID of the volume; for a project, that of its first one. A restored copy in another cluster has the same lineage, but not this. */
+  /**
+   * The ID of the volume; for a project, the ID of its first volume. A restored copy in another cluster has
+   * the same lineage, but a different source.
+   */
   source: z.string().optional(),
   /** It has all files of the volume, but something else has failed, such as a dump or the files of its project. */
   isOfFailedRun: z.literal(true).optional(),
@@ -91,7 +102,6 @@ export const identityShape = z.object({
 /** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
 export type BackupIdentity = z.infer<typeof identityShape>;
 
-/** Checks a `Backup`. */
 export const backupShape = identityShape.extend({
   /** restic's ID of the snapshot: 64 hexadecimal digits, of which users see 8. */
   id: z.string().regex(/^[0-9a-f]{64}$/),
@@ -103,7 +113,6 @@ export const backupShape = identityShape.extend({
   /** How much it has added to the repository. */
   addedBytes: z.number(),
 });
-/** One backup in a repository. */
 export type Backup = z.infer<typeof backupShape>;
 
 const PROJECT_PREFIX = 'project-';
@@ -119,7 +128,6 @@ export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name
   return type === 'project' ? `${PROJECT_PREFIX}${name}` : name;
 }
 
-/** Returns restic's tags of a backup. */
 export function tagsOf(identity: BackupIdentity): string[] {
   const { type, lineage, run, kind, project, periods, sequence, due, source } = identity;
   const values = { type, lineage, run, kind, project, periods: periods?.join('+'), sequence, due, source };

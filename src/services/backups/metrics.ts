@@ -2,7 +2,7 @@ import { mapped, type MetricGroup } from '../../registrator/metric-group.js';
 import type { BackupHealth } from './backup-health.js';
 
 export interface BackupsHealth {
-  /** By the names of the volumes of all hosts, so that a host that is down does not take its alerts with it. */
+  /** By volume name, for the volumes of all hosts. So alerts still fire when a volume's host is down. */
   readonly health: () => Readonly<Record<string, BackupHealth>>;
 }
 

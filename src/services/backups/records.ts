@@ -21,7 +21,7 @@ export const clusterExtension: ClusterExtension = {
   cachedPrefixes: [backupKeys.backupDefault, backupKeys.repositories],
 };
 
-/** Its options count for each volume that has no value of its own. */
+/** Its options apply to each volume that does not set them itself. */
 export const backupDefaultRecord = codec('backup default', {
   ...optionFields,
   /** When a user has last changed it, RFC 3339. */

@@ -66,7 +66,6 @@ const knownBackup = z.object({
   at: z.string(),
 });
 
-/** One backup in the summary of a volume. */
 export type KnownBackup = z.infer<typeof knownBackup>;
 
 /** When (RFC 3339) and why a run has failed. */
@@ -87,10 +86,12 @@ const sizeDrop = z.object({
   kept: z.array(z.string()),
 });
 
-/** One entry of `drops` in the summary of a volume. */
 export type SizeDrop = z.infer<typeof sizeDrop>;
 
-/** What the last runs have reported about the backups of a volume. Only for showing and warning: the repository is the truth. */
+/**
+ * The results of the last runs for a volume. They serve only for display and warnings: the repository is the
+ * source of truth.
+ */
 const backupSummary = z.object({
   /** The last one that succeeded, or the one from which the volume was restored. */
   last: knownBackup.optional(),
@@ -122,13 +123,19 @@ const shape = z.object({
   backups: backupSummary.optional(),
   /** The series of its backups, if another volume has begun it (format.ts). Read it with `lineageOf`. */
   lineage: idShape.optional(),
-  /** When (RFC 3339) a repository last had all that its schedule asks for. It only saves requests: the repository decides. */
+  /**
+   * When (RFC 3339) the repository last had all backups that the schedule requires. This is only a cache that
+   * saves requests.
+   */
   scheduledBackup: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
 });
 
 export type BackupFields = z.infer<typeof shape>;
 
-/** A volume with damaged fields must not follow the cluster's default: that may keep fewer backups than its own schedule. */
+/**
+ * If the fields are damaged, backups are off. The cluster's default could keep fewer backups than the
+ * volume's own schedule did.
+ */
 export const backupFields = volumeFields(shape, {
   backupSchedule: 'none',
   backupRepository: '',

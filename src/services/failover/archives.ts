@@ -28,8 +28,8 @@ export async function isPartOf(part: Buffer, whole: Buffer): Promise<boolean> {
 }
 
 /**
- * True if a takeover may write over what this host has: the project has left it here, nobody has changed it since, and no file of it
- * would remain. The engine can write files, but not delete them.
+ * True if a takeover may overwrite this host's files: the project left them here, nobody has changed them
+ * since, and the new version replaces each of them. The engine can write files, but cannot delete them.
  * @param former the digest from the time when the project ran here
  * @param names the files of the newer version
  */

@@ -10,7 +10,6 @@ import { bundleShape } from '../projects/sending/bundle.js';
 import { failoverName, bundleVersion } from './failover-record.js';
 import { titleOf } from './records.js';
 
-/** Checks a `StandbyBundle`. */
 export const standbyBundleShape = z.object({
   name: failoverName,
   version: bundleVersion,
@@ -28,7 +27,6 @@ export type StandbyBundle = z.infer<typeof standbyBundleShape>;
 
 const digestsShape = z.record(z.string(), z.string());
 
-/** Names one bundle. */
 export type BundleKey = Pick<StandbyBundle, 'name' | 'version'>;
 
 /** Reads and writes the bundles. The caller saves one at a time. */
@@ -80,7 +78,9 @@ export class ReceivedBundles {
     return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
   }
 
-  /** Notes the files of a project of this host, so that it may bring newer ones when it returns. */
+  /**
+   * Records the digests of a local project's files, so that a later failover to this host may overwrite them.
+   */
   async noteFiles(name: string, digests: Readonly<Record<string, string>>): Promise<void> {
     if (isDeepStrictEqual(digests, await this.formerFiles(name))) return;
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });

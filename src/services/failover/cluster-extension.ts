@@ -15,7 +15,10 @@ export const clusterExtension: ClusterExtension = {
   },
 };
 
-/** The containers of a host that leaves keep running, so their standbys must not take it for lost. */
+/**
+ * Deletes the failover records of a leaving host. Its containers keep running, so their standbys must not
+ * start them.
+ */
 async function endFailovers(ctx: Ctx, state: State, node: string): Promise<void> {
   for (const entry of (await state.range(ctx, failoverKeys.failovers)).entries)
     if (failoverRecord.decodeOrNull(entry)?.node === node)

@@ -1,4 +1,3 @@
-/** What the code for failover needs from the rest of the plugin. */
 import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
@@ -6,7 +5,6 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
 
-/** The parts that the protection and the takeover share. */
 export interface FailoverDeps extends SendingDeps {
   readonly records: VolumeRecords;
   readonly disks: Pick<DiskWatch, 'failingMs' | 'problem' | 'require'>;

@@ -12,7 +12,6 @@ export const bundleVersion = z.string().regex(/^[0-9a-f]{16}$/);
 
 const texts = z.array(z.string()).readonly();
 
-/** The codec of the record. */
 export const failoverRecord = codec('failover', {
   name: failoverName,
   /** The host that runs the project. */
@@ -31,7 +30,7 @@ export const failoverRecord = codec('failover', {
   observed: z.looseObject({ node: z.string(), containers: texts }).optional(),
   /** Counts its failovers. */
   number: z.int().nonnegative(),
-  /** The hosts that run another project with this name, which therefore cannot fail over. */
+  /** The hosts that run a different project with the same name. Those projects cannot fail over. */
   namesakes: texts,
   /** Set from the decision until the containers run on `node`. In that time, only the takeover writes the record. */
   takeover: z
@@ -39,9 +38,9 @@ export const failoverRecord = codec('failover', {
       from: z.string(),
       state: z.enum(['starting', 'failed']),
       problem: z.string().optional(),
-      /** `from` has failed to run it too, so it does not go back there while `node` is alive. */
+      /** The project failed on `from` too, so it does not return there while `node` is alive. */
       isFinal: z.boolean().optional(),
-      /** It does not start on `node`, which therefore lets `from` take it back. */
+      /** The project does not start on `node`, so `from` may take it back. */
       mayReturn: z.boolean().optional(),
     })
     .optional(),

@@ -1,4 +1,4 @@
-/** Finds the containers of a Compose project, or the single container, that the name of a record means. */
+/** Finds the containers that a failover record names: those of a Compose project, or a single one. */
 import type { Ctx } from '../../context.js';
 import type { Container } from '../../docker/shapes.js';
 import { composeProjectOf } from '../../docker/container-labels.js';

@@ -42,8 +42,8 @@ export async function unpackReceived(
 }
 
 /**
- * First creates the networks of the other projects of the same host that need their subnets. The engine could otherwise give one of
- * these to a network of this project.
+ * Creates the networks with fixed subnets of the other projects that fail over from the same host. Otherwise
+ * the engine could assign one of those subnets to this project.
  */
 async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): Promise<void> {
   const { failovers, node, bundles } = deps;
@@ -69,7 +69,9 @@ async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: 
       );
 }
 
-/** Overwrites only what the project itself has left on this host: anything else may belong to something else. */
+/**
+ * Overwrites only files that the project itself left on this host. Other files may belong to something else.
+ */
 async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle): Promise<void> {
   const placed = new Set(received.placed);
   for (const file of received.files.filter(({ path }) => !placed.has(path)))
@@ -79,7 +81,7 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
     await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
   await syncCopies(ctx, deps, [...placed]);
-  // From now on, a difference is the repair of a user, which the next try must keep.
+  // From now on, a changed file is a user's repair, which the next attempt must keep.
   if (placed.size > 0) await deps.bundles.save({ ...received, placed: [] });
 }
 
@@ -98,7 +100,8 @@ async function mustPlace(
     throw reason;
   });
   if (present && (await digestOf(present)) === (await digestOf(archive))) return false;
-  // Another project has created the directory for its own files. After the first try, a user may have deleted the others.
+  // Another project may have created the directory with some of the files. Completes it only in the first
+  // attempt: later, a user may have deleted files on purpose.
   if (present && placed === undefined && (await isPartOf(present, archive))) return true;
   if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names))) return true;
   ctx.log.warn(

@@ -4,7 +4,7 @@ import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from './deps.js';
 import { containerNameOf } from './records.js';
 
-/** A project or a single container that has asked for failover. Hosts have their names. */
+/** A project or a single container that has asked for failover. Hosts are given by name, not by ID. */
 export interface FailoverView {
   readonly name: string;
   readonly kind: 'project' | 'container';
@@ -28,7 +28,7 @@ type Deps = Pick<FailoverDeps, 'failovers' | 'liveness' | 'records'>;
 /** Answers from the cache, also without etcd. */
 export function listFailovers(deps: Deps): FailoverView[] {
   const nameOf = deps.records.nodeNames();
-  // Nothing will ever change the record of a removed host that had no standby.
+  // Hides the record of a removed host that had no standby, because nothing will ever update it.
   const isCurrent = ({ node, running, version }: FailoverRecord) =>
     deps.records.isOfCluster(node) || (version !== null && running.length > 0);
   const all = deps.failovers

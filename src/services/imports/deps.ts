@@ -1,4 +1,3 @@
-/** What imports need from the rest of the plugin. */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import type { Operations } from '../../operations/operations.js';
@@ -7,7 +6,6 @@ import type { VolumeDeps } from '../../volumes/deps.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import type { Directories } from './directories.js';
 
-/** The parts that all files of this folder use. */
 export interface ImportDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'defaults' | 'paths' | 'pools' | 'trash'

@@ -11,7 +11,6 @@ import {
 import { AppError } from '../../errors.js';
 import { plain } from '../../lib/text.js';
 
-/** What a directory holds. */
 export interface DirectoryUsage {
   /** What its files occupy on the disk, without their holes. */
   readonly bytes: number;
@@ -21,8 +20,8 @@ export interface DirectoryUsage {
 /** What is at a path. */
 export interface FoundDirectory {
   /**
-   * Stays the same after a rename or a restart of the host. A bare mountpoint has another, and so has a directory that was made again,
-   * or that has other mounts below it.
+   * Stays the same after a rename or a reboot. It differs if the directory was recreated, if its file system
+   * was unmounted, or if the mounts below it have changed.
    */
   readonly identity: string;
   readonly isEmpty: boolean;
@@ -33,7 +32,7 @@ export interface FoundDirectory {
 /** The directory that a copy or a comparison reads. */
 export interface Origin {
   readonly directory: string;
-  /** What `look` has found. */
+  /** The identity that `inspect` has returned. */
   readonly identity: string;
   /** The local volume that has the directory. Docker cannot remove it while the job runs. */
   readonly volume: string | undefined;
@@ -73,7 +72,10 @@ export interface Directories {
   setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. Replaces an empty `from`. */
   putBack(ctx: Ctx, pair: DirectoryPair): Promise<boolean>;
-  /** Waits until the disk knows which local volumes exist. `directory` is that of any of them, even a removed one. */
+  /**
+   * Flushes Docker's list of local volumes to the disk. `directory` belongs to any local volume, even a
+   * removed one.
+   */
   syncVolumes(ctx: Ctx, directory: string): Promise<void>;
 }
 
@@ -95,7 +97,10 @@ const RSYNC = [
   '--filter=-x trusted.SGI_ACL_*',
 ];
 const BY: Readonly<Record<Equality, string>> = { times: '--modify-window=-1', contents: '--checksum' };
-/** The exit code of rsync if files have vanished. The comparison finds what that has left. */
+/**
+ * The exit code of rsync if files have vanished during the copy. The comparison detects any resulting
+ * difference.
+ */
 const VANISHED = 24;
 /** Without SYS_ADMIN, Linux hides the attributes `trusted.*`, and refuses to set `security.*`. */
 const READING = ['DAC_OVERRIDE', 'SYS_ADMIN'];
@@ -120,12 +125,15 @@ const PUT_BACK = `${EXISTS}
   fi
   ${SYNC}`;
 const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n 's,^/from/,,p' | sort -u`;
-/** The number of a device can change with each boot, so the type of the file system stands in for it. */
+/** Uses the type of the file system instead of the device number, which can change with each boot. */
 const IDENTITY = `"$(stat -f -c %t /from) $(stat -c %i-%.9W /from) $(${MOUNTS} | cksum)"`;
 const LOOK = `echo ${IDENTITY}; ls -AU /from | head -c 1 | wc -c; ${MOUNTS}`;
-/** No exit code of rsync. */
+/** An exit code that rsync does not use. */
 const OTHER_DIRECTORY = 90;
-/** A copy deletes what its origin does not have. The same job checks the origin, so that nothing can replace it in between. */
+/**
+ * A copy deletes files that its source lacks. So the same job checks the source's identity first, and nothing
+ * can replace it in between.
+ */
 const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shift; exec "$@" /from/ /to/`;
 
 /** Implements `Directories` with rsync and coreutils. */

@@ -1,16 +1,22 @@
 /**
- * The operation that turns local volumes or a directory into volumes of the plugin. It runs on the host that has the files.
+ * The operation that turns local volumes or a directory into volumes of the plugin. It runs on the host that
+ * has the files.
  *
- * Docker has one name space for all drivers, and cannot rename a volume. So the new volume gets its final name at once, and the local
- * one hides it. In the end the directory of the local volume moves into another one, and Docker removes the empty rest.
+ * Docker has one name space for all drivers, and cannot rename a volume. So the new volume gets its final
+ * name at once, and the local one hides it. In the end the directory of the local volume moves into another
+ * one, and Docker removes the empty volume.
  *
  * INVARIANTS
  * - No file of the original is ever changed or deleted. Its directory is renamed, in one atomic step.
  * - The name is never free, so Docker never creates an empty volume for it.
- * - Without its directory, no container can start with the local volume. The last comparison comes after that, so no write is lost.
- * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it was.
- * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. It is pinned until it is replaced.
- * - If somebody has removed the original all the same, a failure keeps the copy. No container starts on it unless it was compared.
+ * - Without its directory, no container can start with the local volume. The last comparison comes after
+ *   that, so no write is lost.
+ * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it
+ *   was.
+ * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. It is pinned until
+ *   it is replaced.
+ * - If somebody has removed the original anyway, a failure keeps the copy. No container starts on it unless
+ *   it was compared.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -42,8 +48,8 @@ const checkpointShape = z.object({
   /** For each source, what its files take, and the option `size`. */
   sizes: z.array(z.object({ bytes: z.number(), option: z.string() })).default([]),
   /**
-   * copied: each new volume has had all files once. renaming: originals may be aside. replacing: containers and local volumes may be
-   * gone.
+   * copied: each new volume has a first full copy. renaming: originals may have been renamed. replacing:
+   * containers and local volumes may have been removed.
    */
   phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
   /** The copies are equal to their originals, and no container is known to have run since. */
@@ -54,7 +60,6 @@ const checkpointShape = z.object({
 
 type Checkpoint = z.infer<typeof checkpointShape>;
 
-/** Returns the kind of operation. */
 export function importKind(deps: ImportDeps): OperationKind<ImportPlan, Checkpoint> {
   const of = (operation: RunningOperation<ImportPlan, Checkpoint>) => new Import(deps, operation);
   return {
@@ -77,7 +82,7 @@ export function importKind(deps: ImportDeps): OperationKind<ImportPlan, Checkpoi
       { name: 'finishing', run: (ctx, operation) => of(operation).finish(ctx) },
     ],
     undo: (ctx, operation) => of(operation).undo(ctx),
-    // Errors that must not hold the undo up become its remark.
+    // The undo does not throw errors that must not block it, but reports them in its remark.
     undoRetry: RETRY_ALWAYS,
   };
 }
@@ -132,7 +137,10 @@ class Import {
     }
   }
 
-  /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */
+  /**
+   * The first copy runs while containers still run. So they stop only for the later changes, and not at all
+   * if the files do not fit.
+   */
   async copy(ctx: Ctx): Promise<void> {
     for (const source of this.#sources) await this.#copy(ctx, source, source.directory, 'times');
     await this.#operation.saveCheckpoint(ctx, { phase: 'copied' });
@@ -201,13 +209,14 @@ class Import {
       const isBack = await this.#putBack(ctx, source).catch((reason: unknown) => void notBack.push(reason));
       if (isBack === undefined) continue;
       if (!isBack) orphans.push(source.name);
-      // The copies go before the containers start: on a full disk, nothing works before that.
+      // Deletes the copies before the containers start, because they cannot start on a full disk.
       const ending = isBack
         ? this.#deps.populator.abandon(ctx, this.#populationOf(source))
         : this.#keepCopy(ctx, source);
       await ending.catch((reason: unknown) => notFreed.push(reason));
     }
-    // The containers need their originals, and nobody else would start them later.
+    // Throws so that the undo is retried. The containers need their originals, and nothing else would restart
+    // them.
     if (notBack.length > 0) throw AppError.from(notBack[0]);
     await containers.unpin(ctx, localNames(parameters));
     const isSafe = isCompared || orphans.length === 0;
@@ -232,8 +241,8 @@ class Import {
   }
 
   /**
-   * Keeps the copy of an original that is gone. One that was not compared may be torn. It loses its name, because
-   * a restart policy or `compose up` would start the application on it.
+   * Keeps the copy of an original that was removed. A copy that was not compared may be inconsistent. It is
+   * renamed, because a restart policy or `compose up` would otherwise start the application on it.
    */
   async #keepCopy(ctx: Ctx, source: Source): Promise<void> {
     const { populator, records, renameVolume } = this.#deps;
@@ -270,7 +279,8 @@ class Import {
     for (const { directory, local, name } of this.#sources) {
       const found = await this.#directories.look(ctx, directory);
       if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
-      // The removal of the original would delete their files, and a plain bind hides them from containers.
+      // Rejects nested mounts: removing the original would delete their files, and a non-recursive bind hides
+      // them from containers.
       if (local !== undefined && found.mounts.length > 0) {
         const mounts = few(found.mounts.map((one) => quote(`${directory}/${one}`, 200)));
         const text = `the local volume ${name} has other file systems in it: unmount ${mounts}, or import the directory under a new name with --from`;
@@ -341,11 +351,15 @@ class Import {
     if (keptAs === undefined && (await this.#originals.isLocal(ctx, name)))
       await this.#catchUpIfPossible(ctx, source);
     await this.#originals.removeLocal(ctx, name);
-    // Compose 1 refuses a volume with other options than its file has, so Docker learns none.
+    // Registers the volume without options, because Compose 1 rejects a volume whose options differ from the
+    // Compose file.
     await this.#deps.engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
   }
 
-  /** A bound directory was open for writers until now. The containers are gone, so a failure must not hold the import up. */
+  /**
+   * Programs could write to a bound directory until now. The containers are already removed, so a failure
+   * must not block the import.
+   */
   async #catchUpIfPossible(ctx: Ctx, source: Source): Promise<void> {
     try {
       await this.#catchUp(ctx, source);

@@ -17,7 +17,7 @@ import { findUsers } from './users.js';
 export interface ImportChoices {
   /** The texts of `-o`. */
   readonly options: Readonly<Record<string, string>>;
-  /** Allows to create any container again that has a local volume of the import. */
+  /** Allows recreating any container that uses a local volume of the import. */
   readonly recreate: boolean;
 }
 
@@ -35,7 +35,6 @@ export interface ProjectImportRequest extends ImportChoices {
   readonly copiedPaths: Readonly<Record<string, readonly string[]>>;
 }
 
-/** An import that is running. */
 export interface BegunImport {
   /** Null if there is nothing left to import. */
   readonly operation: string | null;
@@ -51,9 +50,8 @@ export interface ComposeVolume {
   readonly name: string;
 }
 
-/** The import of a project that is running. */
 export interface BegunProjectImport extends BegunImport {
-  /** The volumes of the project that are the plugin's afterwards. */
+  /** The project's volumes that use the openebs driver after the import. */
   readonly volumes: readonly ComposeVolume[];
   /** The local volumes that its containers use, and that stay local: external and anonymous ones. */
   readonly skipped: readonly string[];
@@ -153,7 +151,10 @@ export class Imports {
     return begunOf({ id, plan });
   }
 
-  /** A local volume cannot choose another name, and the removal of either volume would lose data. */
+  /**
+   * Rejects a local volume if an openebs volume has the same name. The import cannot rename it, and removing
+   * either would lose data.
+   */
   async #rejectNamesake(ctx: Ctx, { name, directory, local }: Source): Promise<void> {
     if (local === undefined || (await this.#deps.records.fetchRecord(ctx, name)) === null) return;
     throw new AppError(

@@ -1,8 +1,8 @@
 /**
- * Moves the directories of local volumes aside and back, and removes the empty rest.
+ * Renames the directories of local volumes and back, and removes the emptied volumes.
  *
- * Between two jobs, somebody can remove the volume with an original. Nothing here takes another directory for the original, and none
- * of its files is ever deleted.
+ * Between two jobs, somebody can remove the volume that holds an original. This code never mistakes another
+ * directory for the original, and never deletes its files.
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
@@ -15,12 +15,15 @@ import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
-/** The same for one that keeps the files of a namesake, which Docker has created while the plugin did not answer. */
+/**
+ * The same label for a volume that keeps the files of a namesake: a local volume that Docker created under
+ * the same name while the plugin was down.
+ */
 const NAMESAKE_LABEL = 'openebs.import.namesake';
 /** No prune removes a local volume that has options. This one means "no quota", so it changes nothing else. */
 const NEVER_PRUNED = { size: '0' };
 
-/** A source, and which directory it was when its import began. */
+/** A source, with the identity that its directory had when the import started. */
 export interface Original extends Source {
   readonly identity: string;
 }
@@ -103,7 +106,8 @@ export class Originals {
     if (!(await this.isLocal(ctx, name))) return false;
     if (!(await this.isKept(ctx, original))) {
       const isThere = this.#isAt(ctx, original, from);
-      // No job starts on a full disk, and only the end of the import frees its space.
+      // No job can start on a full disk, and only the end of the import frees space. So a failed check counts
+      // as success if nothing was moved.
       return mayHaveMoved ? isThere : isThere.catch(() => true);
     }
     if (!(await this.#directories.putBack(ctx, { from, to: keptDirectoryOf(original) }))) return false;
@@ -112,7 +116,7 @@ export class Originals {
     return true;
   }
 
-  /** True if the name means a local volume. After the removal of that, it means the new volume. */
+  /** True if the name refers to a local volume. After that is removed, the name refers to the new volume. */
   async isLocal(ctx: Ctx, name: string): Promise<boolean> {
     return (await this.#find(ctx, name))?.Driver === 'local';
   }

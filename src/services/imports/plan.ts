@@ -17,16 +17,21 @@ const sourceShape = z.object({
   name: z.string(),
   /** Where the files are on the host. */
   directory: z.string(),
-  /** Set if a local volume has the name. `directory` is Docker's own for it, which has no files if it is bound to another. */
+  /**
+   * Set if a local volume has the name. `directory` is Docker's directory for that volume, which is empty if
+   * the volume is a bind mount.
+   */
   local: z.object({ labels: texts, directory: z.string() }).optional(),
-  /** The local volume that gets the directory. Missing if that is the user's own, and stays where it is. */
+  /**
+   * The local volume that will keep the original directory. Missing for a directory of the user, which stays
+   * in place.
+   */
   keptAs: z.string().optional(),
 });
 
 /** Where the files of one new volume come from. */
 export type Source = z.infer<typeof sourceShape>;
 
-/** Checks an `ImportPlan`. */
 export const planShape = z.object({
   sources: z.array(sourceShape),
   /** The texts of `-o`, for each new volume. */
@@ -39,10 +44,12 @@ export const planShape = z.object({
   recreate: z.boolean(),
 });
 
-/** The parameters of an import. */
 export type ImportPlan = z.infer<typeof planShape>;
 
-/** With the first, Compose would offer to delete the volume after an edit of its file. With the second, any prune would. */
+/**
+ * With the first label, Compose would offer to delete the volume after its file is edited. With the second,
+ * any prune would delete it.
+ */
 const DROPPED_LABELS = [HASH_LABEL, 'com.docker.volume.anonymous'];
 const GIB = 2 ** 30;
 /** By default, ext4 has one inode for this many bytes. */

@@ -1,6 +1,6 @@
 /**
- * Stops and replaces the containers that have the local volumes of an import. Docker removes no volume that a container has, and a
- * container keeps the driver of its volume for ever.
+ * Stops and recreates the containers that use the local volumes of an import. Docker cannot remove a volume
+ * that a container uses, and a container never changes the driver of its volume.
  */
 import type { Ctx } from '../../context.js';
 import { containersOf } from '../../docker/container-spec.js';
@@ -80,7 +80,9 @@ function withDependants(users: readonly Container[], all: readonly Container[]):
   return more.length === 0 ? users : withDependants([...users, ...more], all);
 }
 
-/** What they write after the comparison would be missing in the new volume. */
+/**
+ * Rejects other containers that can write to a source. What they write after the comparison would be lost.
+ */
 async function rejectWriters(
   ctx: Ctx,
   { engine }: Deps,
@@ -106,8 +108,8 @@ async function rejectWriters(
 }
 
 /**
- * True if a mount of this path gives access to the files. Tools for the whole host mount `/` or Docker's directory, and are not
- * what writes there.
+ * True if a mount of this path gives access to the files. It ignores mounts of `/` or of Docker's directory,
+ * which host tools such as monitors use without writing there.
  */
 function reaches(mounted: string, { directory, keptAs }: Source): boolean {
   const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
@@ -146,7 +148,7 @@ export class ImportUsers {
     this.#containers = containers;
   }
 
-  /** They lose their restart policies, because a starting engine would start them with the original. */
+  /** Also removes their restart policies, because a restarted engine would start them on the original. */
   async suspend(ctx: Ctx, users: readonly SavedContainer[], danger?: string): Promise<void> {
     const known = await this.#containers.list(ctx);
     const all: SavedContainer[] = [];
@@ -157,8 +159,8 @@ export class ImportUsers {
   }
 
   /**
-   * Removes the containers, also others that have come since `suspend`: the import must go on. Their anonymous
-   * volumes stay. When they resume, they are created with the new volumes.
+   * Removes the containers, including those created since `suspend`, because the import must continue. Their
+   * anonymous volumes stay. Resuming recreates them with the new volumes.
    */
   async remove(ctx: Ctx): Promise<void> {
     const { users } = await inspectAll(ctx, this.#deps, this.#plan);

@@ -30,7 +30,6 @@ interface Way {
   readonly to: Place;
 }
 
-/** Implements `Moves.begin`. */
 export async function beginMove(
   ctx: Ctx,
   deps: MoveDeps,
@@ -115,7 +114,8 @@ async function chooseSharedWay(
     from: { node, pool: present, isShared: isShared(volume) },
     to: { node, pool, isShared: isEntering },
   };
-  // The move itself would wait for a pool that the host cannot reach, and keep containers from the volume meanwhile.
+  // Checks that the host reaches the shared pools. Otherwise the move would wait for them while it blocks the
+  // volume.
   for (const place of [way.from, way.to].filter((one) => one.isShared))
     await deps.link.request(ctx, node, settleRoute, { id, name, pool: place.pool });
   return way;
@@ -209,7 +209,9 @@ async function chooseHost(
   throw new AppError('unavailable', `cannot move volume ${name}: ${why}`);
 }
 
-/** A thin volume can be larger than any pool, so what its files use counts, if a host has measured that. */
+/**
+ * For a thin volume, counts the used bytes if a host has measured them, because its size can exceed any pool.
+ */
 function neededBytes({ records }: MoveDeps, volume: VolumeRecord): number {
   const { sizeBytes } = activeReplica(volume);
   const reports = records.nodeRecords().flatMap(({ spaces }) => spaces?.[volume.id] ?? []);

@@ -10,14 +10,13 @@ import type { Moves } from './moves.js';
 import { servePasses } from './receiver.js';
 import { MoveRemains } from './remains.js';
 
-/** What the rest of the plugin gets. */
 export interface StartedMoves extends Moves {
   /** For the runner. */
   readonly kind: OperationKind;
   readonly remains: Pick<MoveRemains, 'tidy'>;
 }
 
-/** Builds the parts. They answer other hosts and follow the records until the signal aborts. */
+/** Serves other hosts and watches the records until `life` aborts. */
 export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
   const remains = new MoveRemains(deps);
   remains.follow(life);

@@ -2,9 +2,10 @@
  * The old host's part in a move: the passes, the mark, and the transaction that switches the records.
  *
  * INVARIANTS
- * - The process that marks the data has seen the last pass. Only it knows that nobody has written since: a host that starts without
- *   etcd, and whose cache lacks the exclusive hold, mounts its volumes.
- * - The mark is on the disk before the records change. So this host never serves the old data, whatever its cache says.
+ * - Only the process that completed the last pass may mark the data as moved. After a restart the data may
+ *   have changed: a host that starts without etcd mounts its volumes if its cache lacks the exclusive hold.
+ * - The mark is on the disk before the records change. So this host never serves the old data, whatever its
+ *   cache says.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
@@ -58,7 +59,7 @@ export class Departures {
     rejectIfDuplicateNode(this.#deps, name);
     const volume = await this.#deps.records.fetch(ctx, name);
     if (volume?.reservation?.operation === operation) {
-      // Older records can have ended the exclusive hold.
+      // A restore of older records may have ended the exclusive hold, so the last pass must be repeated.
       if (!isHeldExclusively(volume)) this.#complete.delete(operation);
       if (isAt(activeReplica(volume), to)) return null;
       if (isAt(activeReplica(volume), from)) return volume;
@@ -140,7 +141,9 @@ export class Departures {
     throw new AppError('conflict', text, { cause });
   }
 
-  /** @throws `conflict` if only the user or another host can bring the data back, because a retry would wait for ever */
+  /**
+   * @throws `conflict` if the data is lost. A retry would never succeed, because this host cannot recover it
+   */
   async #requireData(volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
     const pool = this.#deps.pools.of(replica.pool);

@@ -1,4 +1,3 @@
-/** What the files of moves/ work with. */
 import type { OwnEvents } from '../../docker/own-events.js';
 import type { Link } from '../../cluster/link/link.js';
 import type { Operations } from '../../operations/operations.js';

@@ -25,7 +25,6 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { isStoredOn, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { MOVE, type Moves } from './moves.js';
 
-/** What a drain works with. */
 export interface DrainDeps {
   /** This host. */
   readonly node: string;
@@ -39,7 +38,6 @@ export interface DrainDeps {
   readonly moves: Moves;
 }
 
-/** Asks to empty a host. */
 export interface DrainRequest {
   /** The ID of the host. */
   readonly node: string;
@@ -47,7 +45,6 @@ export interface DrainRequest {
   readonly restart: boolean;
 }
 
-/** Empties drained hosts. */
 export interface Drains {
   /**
    * Begins to empty a drained host, from any host. If that is in progress, returns its operation.
@@ -60,8 +57,8 @@ export interface Drains {
 
 const DRAIN = 'drain';
 /**
- * The second round asks again for the moves that were refused. A refusal can last for a moment only, for example
- * because the drain makes etcd change its members.
+ * The second round retries the moves that were refused. A refusal can be brief, for example while etcd
+ * changes its members because of the drain.
  */
 const ROUNDS = 2;
 /** The error must fit into a record. */
@@ -71,7 +68,6 @@ const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
 type Drain = RunningOperation<Parameters>;
 
-/** Returns what begins and runs drains. */
 export function createDrains(deps: DrainDeps): Drains {
   return { begin: (ctx, request) => beginDrain(ctx, deps, request), kind: drainKind(deps) };
 }
@@ -154,7 +150,7 @@ class Emptying {
     this.#drain = drain;
   }
 
-  /** @throws `conflict` if volumes are left, or if a move has failed after its volume had left */
+  /** @throws `conflict` if volumes remain, or if a move has failed after its volume had left this host */
   async run(ctx: Ctx): Promise<void> {
     for (const volume of await this.#stored(ctx))
       this.#bytes.set(
@@ -219,8 +215,8 @@ class Emptying {
   }
 
   /**
-   * Returns null if the volume needs no move, or gets none. If a user is already moving it, returns that move,
-   * which is no child: the drain waits for it, but never cancels it.
+   * Returns null if the volume needs no move, or if its move is refused. If a user is already moving it,
+   * returns that move. It is not a child: the drain waits for it, but never cancels it.
    */
   async #begin(ctx: Ctx, { id, name }: VolumeRecord, parent: Parent): Promise<OperationRecord | null> {
     const { moves, node, operations, records } = this.#deps;
@@ -266,7 +262,7 @@ class Emptying {
   }
 }
 
-/** Names what else the user would lose with this host, or what keeps it from leaving the cluster. */
+/** Lists what else the user would lose with this host, and what prevents it from leaving the cluster. */
 async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): Promise<string> {
   const namesOf = (named: readonly { readonly name: string }[]) => named.map(({ name }) => name);
   const used = records.volumes().filter(({ id }) => records.holder(id) === node);

@@ -1,4 +1,7 @@
-/** A pass reads the backing file. What is still in the cache of the volume's file system would travel only after the stop. */
+/**
+ * Flushes a volume before the first pass of a move. A pass reads the backing file, so data in the page cache
+ * would otherwise be copied only after the containers have stopped.
+ */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { RequestRoute } from '../../cluster/link/link.js';

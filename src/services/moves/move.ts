@@ -1,7 +1,7 @@
 /**
- * The operation that moves a volume. It runs on the old host until the switch, so the loss of the new host cannot keep the volume or
- * its containers. It ends on the new host, so the old one is not needed after the switch. For a shared pool, the host on the other
- * side of the move does the work of both.
+ * The operation that moves a volume. It runs on the old host until the switch, so losing the new host cannot
+ * block the volume or its containers. It ends on the new host, so the old one is not needed after the switch.
+ * For a shared pool, the host on the other side of the move does the work of both.
  *
  * INVARIANTS
  * - Until the switch, a failure or a cancellation leaves the volume as it was.
@@ -33,14 +33,12 @@ const placeShape = z.object({
   isShared: z.boolean().optional(),
 });
 
-/** The parameters of a move. */
 export const moveShape = z.object({
   from: placeShape,
   to: placeShape,
   restart: z.boolean(),
 });
 
-/** What `moveShape` describes. */
 export type MoveParameters = z.infer<typeof moveShape>;
 
 export type Move = RunningOperation<MoveParameters>;
@@ -48,7 +46,10 @@ export type Move = RunningOperation<MoveParameters>;
 /** Other hosts clean up by themselves if they do not answer in this time. */
 const CLEAN_UP_MS = 60_000;
 
-/** A reboot of the new host must not undo hours of copying. No container has been stopped at that time. */
+/**
+ * Long enough that a reboot of the new host does not discard hours of copying. Containers still run during
+ * this pass.
+ */
 const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 
 /** The new host has not accepted the data yet. */
@@ -96,7 +97,10 @@ function firstPassTimeoutMs({ failoverAfterMs }: MoveDeps): number {
   return Math.max(FIRST_PASS_TIMEOUT_MS, failoverAfterMs);
 }
 
-/** A pass never succeeds if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
+/**
+ * Limits the retries, because a pass can fail forever: on a bad sector, or with a firewall between two live
+ * hosts.
+ */
 function retryPass(forMs: number): Retry<MoveParameters> {
   return {
     forMs,
@@ -133,7 +137,7 @@ function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
   return { operation: move.id, volume: volumeOf(move), from, to, progress, timeoutMs: failoverAfterMs };
 }
 
-/** If no container may be stopped, none may start either. Then one pass is enough. */
+/** If the move may not stop containers, it takes the volume exclusively at once. Then one pass is enough. */
 async function copy(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
   const { records } = deps;
   const { from, restart, to } = move.parameters;
@@ -206,11 +210,12 @@ async function undo(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move
   const volume = await records.fetchRecord(ctx, key.name);
   if (volume?.reservation?.operation !== move.id) return;
   await records.change(ctx, key, (now) => withoutReplicas(now, ({ state }) => state === 'creating'));
-  // The convergence that follows the change of the hold may fail. That must not keep the containers from starting.
+  // Changing the hold also converges the volume, which may fail. The containers must still be restarted.
   await move.hold(ctx, 'none').catch((reason: unknown) => {
     if (isHeldExclusively(records.volume(key.name) ?? volume)) throw reason;
   });
-  // Without the hold, the old host takes the volume back. The containers need it.
+  // Once the hold has ended, the old host takes the volume back. That must happen before the containers
+  // start.
   if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
   const problems = await move.containers.resume(ctx);
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));

@@ -1,14 +1,16 @@
 /**
- * Compares what moves have left in the pools of this host with the records: it deletes what is no longer needed, and corrects records
- * that are older than a move. It needs no operation, so it also works after a cancellation that this host has missed, and after a
- * restore of older records.
+ * Reconciles the leftovers of moves in this host's pools with the records. It deletes data that is no longer
+ * needed, and corrects records that predate a move. It needs no operation, so it also works after a
+ * cancellation that this host has missed, and after a restore of older records.
  *
  * INVARIANTS
- * - It deletes only data that has a mark, or that was never accepted. So no record, however wrong, makes it delete what is in use.
- * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive
- *   and does not report its data as lost.
+ * - It deletes only data that is marked as moved, or that was never accepted. So no record, however wrong,
+ *   makes it delete what is in use.
+ * - Marked data is deleted only after the records say that its successor was accepted, and only while the
+ *   host of the volume is alive and does not report its data as lost.
  * - It removes a mark only if nobody can have written to the successor.
- * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of the volume takes care of it.
+ * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of
+ *   the volume takes care of it.
  */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
@@ -36,7 +38,7 @@ import { isDuplicateNode, rejectIfDuplicateNode } from '../../volumes/volume-err
 import type { MoveDeps } from './deps.js';
 import { MOVE } from './moves.js';
 
-/** Asks a host to look at what it has of a volume. */
+/** Asks a host to reconcile its data of a volume with the records. */
 interface SettleRequest extends VolumeKey {
   /** The call fails unless the host can read this pool. */
   readonly pool?: string | undefined;
@@ -51,15 +53,16 @@ export const settleRoute: RequestRoute<SettleRequest, null> = {
   timeoutMs: 120_000,
 };
 
-/** For the answers of other hosts, while mounts of the volume wait for its lock. */
+/**
+ * The timeout for asking other hosts. It is short, because mounts of the volume wait for the lock meanwhile.
+ */
 const ASK_MS = 15_000;
 
-/** Cleans up after moves on this host. */
 export class MoveRemains {
   readonly #deps: MoveDeps;
   /** By volume ID: received data is discarded only between two passes. */
   readonly #passes = new KeyedMutex();
-  /** IDs of the volumes of which this host has had data. Changes of other records need no look at the disks. */
+  /** IDs of the volumes whose data this host has or had. Changes of other records cause no disk access. */
   readonly #seen = new Set<string>();
 
   constructor(deps: MoveDeps) {
@@ -124,8 +127,8 @@ export class MoveRemains {
   }
 
   /**
-   * Does all that is due for one volume on this host, according to the newest records.
-   * @param pool must answer. If it is a shared one, the shared pools count too
+   * Reconciles this host's data of one volume with the newest records.
+   * @param pool a pool that must be reachable. If it is shared, all shared pools are reconciled too
    */
   async settle(ctx: Ctx, { id, name }: VolumeKey, pool?: string): Promise<void> {
     const { node, pools, records, work } = this.#deps;
@@ -141,7 +144,7 @@ export class MoveRemains {
       const hasReturned = await this.#settleData(ctx, volume, scope);
       await this.#forgetDeleted(ctx, volume, scope);
       if (replicaOn(volume, node) === undefined) this.#seen.delete(id);
-      // A host does not hear of its own changes of the records.
+      // A host is not notified of its own changes to the records, so it converges here.
       if (isReclaimed || hasReturned) await work.converge(withDeadline(ctx, this.#deps.mountTimeoutMs), name);
     });
   }
@@ -163,7 +166,7 @@ export class MoveRemains {
     return records.current && !isDuplicateNode(this.#deps) && !isBeingTakenDown();
   }
 
-  /** A host that was removed during its move leaves the volume to all others. */
+  /** If the volume's controller was removed during a move, every other host is responsible. */
   #isResponsible(volume: VolumeRecord): boolean {
     const { node, records } = this.#deps;
     const controller = controllerOf(volume) ?? node;
@@ -197,7 +200,7 @@ export class MoveRemains {
     return false;
   }
 
-  /** True if the successor is not accepted, and its move has given up, or has lost its host. */
+  /** True if the new replica was never accepted, and its move has given up or has lost its host. */
   #isStranded(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
     const isRemoved = !this.#deps.records.isOfCluster(successor.node);
     const active = activeReplica(volume);
@@ -212,7 +215,10 @@ export class MoveRemains {
     return records.isOfCluster(node) && liveness.unavailableMs(node) === 0;
   }
 
-  /** If the host of the volume is lost, or its disk, the marked data is the last copy. */
+  /**
+   * Deletes the old data only if the new replica is safe. If its host or its disk is lost, the old data is
+   * the last copy.
+   */
   async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
     const { pools, records, snapshotSpace } = this.#deps;
     const { generation, node } = activeReplica(volume);
@@ -227,8 +233,9 @@ export class MoveRemains {
   }
 
   /**
-   * The records know nothing of the move, so they are older than its switch, or it had none. Any host that has accepted the volume
-   * corrects them when it is asked. It may not be the successor, because the volume can have moved on.
+   * Handles data that is marked as moved while the records still name it as active. Either the move never
+   * switched, or older records were restored. Asks all other hosts, because the volume may have moved again;
+   * a host that accepted it corrects the records. If none does, removes the mark.
    */
   async #unmarkUnlessCutOver(
     ctx: Ctx,
@@ -239,7 +246,8 @@ export class MoveRemains {
     const { id, name } = volume;
     const destination = pools.of(successor.pool);
     if (successor.node === node) await destination.requireDisk();
-    // A list leaves out a remote pool that is slow, so only this question proves that the volume has not arrived there.
+    // Reads the remote pool directly. Listings skip a slow remote pool, so they cannot prove that the volume
+    // is not there.
     if (destination.isRemote) {
       const cutover = await destination.moveMarks.readCutover({ pool: successor.pool, volumeId: id });
       if (cutover !== null && cutover.generation >= successor.generation) return false;
@@ -259,7 +267,10 @@ export class MoveRemains {
     return true;
   }
 
-  /** An operation cannot go on without its host, so it loses the volume. The containers that it has stopped then start. */
+  /**
+   * Makes the old data active again. If the new host was removed, its operation can never continue, so this
+   * also drops the reservation. The containers that it stopped then restart.
+   */
   async #takeBack(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
     const { records } = this.#deps;
     const { pool, successor } = moved;

@@ -19,8 +19,9 @@ function hasOtherHash({ spec }: SavedContainer, { hash, hasComparableHash }: Ser
 }
 
 /**
- * Returns the candidate that describes the most containers; of equal ones, the first. Files are edited before `compose up` runs, and
- * a run can fail, so neither the files on the disk nor the newest copy need to be those of the containers.
+ * Returns the candidate that matches the most containers; on a tie, the first. The containers may match
+ * neither the files on disk nor the newest copy, because files are edited before `compose up` runs, and a run
+ * can fail.
  */
 export function bestDescription(
   candidates: readonly [Deployment, ...Deployment[]],
@@ -34,8 +35,9 @@ export function bestDescription(
 }
 
 /**
- * Returns the services that Compose will create, create again or no longer know.
- * @param last what the previous `compose up` was given; it decides where no container does
+ * Returns the services that Compose will create or recreate, and those that were removed from the files.
+ * @param last the previous deployment. It is used where the containers cannot tell whether a service has
+ *   changed
  */
 export function changedServices(
   next: Deployment,
@@ -44,7 +46,7 @@ export function changedServices(
 ): string[] {
   const isChanged = (service: Service) => {
     const imageId = imageIdOf(next, service);
-    // Compose may leave the container of a service with a profile as it is, however often it runs.
+    // Compose may never update the container of a service with a profile, so this compares the deployments.
     if (!service.isDefault && last) return !isSameIn(last, service, imageId);
     const own = containers.filter((container) => container.service === service.name);
     if (own.some((container) => hasOtherHash(container, service) || container.image.id !== imageId))

@@ -7,7 +7,9 @@ import type { ProjectDeps } from './deps.js';
 import type { ProjectObjects } from './manifest.js';
 import { dependenciesOf, type SavedContainer } from '../../docker/saved-container.js';
 
-/** Compose stops them as it calls the provider, which may then wait for an earlier operation. */
+/**
+ * Compose stops them while it calls the provider, and the provider may first wait for an earlier operation.
+ */
 const JUST_STOPPED_MS = 60_000;
 
 /** Returns those that run or have only just stopped. A rollback must start them, and so must a snapshot that fails. */

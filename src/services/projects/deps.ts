@@ -1,4 +1,3 @@
-/** What the code for projects needs from the rest of the plugin. */
 import type { Ctx } from '../../context.js';
 import type { Operations } from '../../operations/operations.js';
 import type { RollbackRequest } from '../snapshots/rollbacks.js';
@@ -10,7 +9,6 @@ import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-reco
 import type { ManifestFiles } from './manifest-files.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 
-/** The parts that all files of this folder use. */
 export interface ProjectDeps {
   /** This host. */
   readonly node: string;

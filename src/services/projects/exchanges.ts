@@ -1,13 +1,13 @@
 /**
- * What a project has to know of rollbacks without room for a copy. They make the snapshot of a volume its live data, so the project's
- * snapshot cannot be used a second time.
+ * Finds the volumes whose snapshot a rollback has consumed. Without space for a copy, a rollback makes the
+ * snapshot the live data, so the project's snapshot cannot be used again.
  */
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
 import { findVolume } from './volume-operations.js';
 
-/** Returns the volumes whose last rollback has made their part of this snapshot their data. */
+/** Returns the volumes whose last rollback consumed their part of this project snapshot. */
 export async function findExchanged(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<SavedVolume[]> {
   const found: SavedVolume[] = [];
   for (const volume of target.volumes) {

@@ -43,7 +43,7 @@ export async function findInterruption(
   };
 }
 
-/** Records that the files are restored. The operation may still run, may have ended, or may be forgotten. */
+/** Records that the files are restored. The operation may be running, ended or expired. */
 export async function confirmFiles(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -57,14 +57,14 @@ export async function confirmFiles(
     );
   if ((await operations.find(ctx, operation)) !== null) {
     const { state, step } = await confirm();
-    // The step may have read the record just before.
+    // The last step may have read the record before this change, so this confirms again after the end.
     if (state === 'running' && step === FILES_CHECK) await operations.awaitEnd(ctx, operation).then(confirm);
   }
   await files.deleteInterruptedRollback(project);
 }
 
 /**
- * Checks that the rest of the rollback overwrites only what one of its snapshots has.
+ * Checks that finishing the rollback overwrites only file versions that one of its snapshots has.
  * @throws `conflict`
  */
 export function rejectEditedFiles({ kept, target }: Interruption, { files }: Configuration): void {
@@ -80,7 +80,8 @@ export function rejectEditedFiles({ kept, target }: Interruption, { files }: Con
 }
 
 /**
- * Decides about a `compose up`. If the user has changed the files since the rollback, the rollback needs them no more.
+ * Handles an interrupted rollback before `compose up`. If the user has edited the files since, the rollback
+ * counts as finished.
  * @throws `conflict` if Compose is about to apply the files that the rollback should have replaced
  */
 export async function settleBeforeUpdate(

@@ -22,7 +22,7 @@ interface TagSet {
   readonly project: string;
 }
 
-/** The name of a project has no dot, so no project's tags begin like those of another. */
+/** A project name cannot contain a dot, so one project's prefix never matches the tags of another. */
 function prefixOf({ repository, project }: TagSet): string {
   return `${repository}:${project}.`;
 }
@@ -71,8 +71,9 @@ export async function releaseImages(ctx: Ctx, deps: Deps, project: string): Prom
 }
 
 /**
- * Records what `compose up` is about to apply, and keeps its images for the snapshot before the next update. That snapshot would come
- * too late: with the containerd image store, a build deletes the image whose tag it takes, even while a container uses it.
+ * Records what `compose up` is about to apply, and tags its images for the snapshot before the next update.
+ * Tagging them then would be too late: with the containerd image store, a build deletes the image whose tag
+ * it takes, even while a container uses it.
  */
 export async function recordDeployment(
   ctx: Ctx,

@@ -12,7 +12,10 @@ const SUFFIX = '.json';
 const DEPLOYMENTS = 'deployments.json';
 const MOVE = 'move.json';
 const INTERRUPTED = 'interrupted-rollback.json';
-/** Each `compose up` that fails adds one. The one that made the containers must still be there afterwards. */
+/**
+ * Each failed `compose up` adds a deployment. Enough are kept to still include the one that created the
+ * containers.
+ */
 const KEPT_DEPLOYMENTS = 10;
 
 const interruptedShape = z.object({
@@ -79,7 +82,6 @@ export class ManifestFiles {
     );
   }
 
-  /** Writes a manifest atomically. */
   save(manifest: Manifest): Promise<void> {
     return this.#write(manifest.project, fileOf(manifest.name), manifest);
   }
@@ -95,14 +97,12 @@ export class ManifestFiles {
     return z.array(deploymentShape).safeParse(parseJson(text ?? '')).data ?? [];
   }
 
-  /** Records the newest deployment. */
   async addDeployment(project: string, deployment: Deployment): Promise<void> {
     const newest = JSON.stringify(deploymentShape.parse(deployment));
     const others = (await this.deployments(project)).filter((one) => JSON.stringify(one) !== newest);
     await this.#write(project, DEPLOYMENTS, [deployment, ...others].slice(0, KEPT_DEPLOYMENTS));
   }
 
-  /** Forgets all deployments. */
   deleteDeployments(project: string): Promise<void> {
     return rm(path.join(this.#directory, project, DEPLOYMENTS), { force: true });
   }

@@ -21,7 +21,6 @@ const savedFile = z.object({
   /** Null: the file does not exist. Compose would read it if it did. */
   copy: rights.extend({ base64: z.string(), directory: rights }).nullable(),
 });
-/** A file of a project. */
 export type SavedFile = z.infer<typeof savedFile>;
 
 const service = z.object({
@@ -30,7 +29,7 @@ const service = z.object({
   hash: z.string(),
   /** False if the label also depends on the ID of another container, so that it never equals `hash`. */
   hasComparableHash: z.boolean(),
-  /** The reference in the Compose file, such as `postgres:18`. */
+  /** The image reference in the Compose file, such as `postgres:18`. */
   image: z.string(),
   /** True if a plain `compose up` gives it a container: it has no profile, and is not scaled to 0. */
   isDefault: z.boolean(),
@@ -40,7 +39,6 @@ const service = z.object({
 /** A service, as Compose understands it from the files. */
 export type Service = z.infer<typeof service>;
 
-/** Checks a `Configuration`. */
 export const configurationShape = z.object({
   source: z.object({
     directory: z.string(),
@@ -56,9 +54,8 @@ export const configurationShape = z.object({
 /** The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them. */
 export type Configuration = z.infer<typeof configurationShape>;
 
-/** Checks a `Deployment`. */
 export const deploymentShape = configurationShape.extend({ images: z.array(savedImageShape) });
-/** A configuration, with the images that its references meant at that time. */
+/** A configuration, with the images to which its references resolved at that time. */
 export type Deployment = z.infer<typeof deploymentShape>;
 
 const volume = z.object({
@@ -67,14 +64,15 @@ const volume = z.object({
   id: z.string().nullable(),
   /** True if a container of the project mounts it. */
   isMounted: z.boolean(),
-  /** A rollback has left its data alone, and had no room for its snapshot. The way back takes the volume as it is then. */
+  /**
+   * A rollback did not change this volume, and had no space for its snapshot. Undoing that rollback keeps the
+   * volume's current data.
+   */
   lacksSnapshot: z.boolean().optional(),
   spec: volumeSpecShape,
 });
-/** A volume of a project. */
 export type SavedVolume = z.infer<typeof volume>;
 
-/** Checks a `Manifest`. */
 export const manifestShape = z.object({
   schema: z.literal(1),
   project: z.string(),
@@ -93,8 +91,9 @@ export const manifestShape = z.object({
   networks: z.array(savedNetworkShape),
   volumes: z.array(volume),
   /**
-   * Only in the kind `rollback`: the volumes that it has brought back into the project, by the names that they had then. They have a
-   * snapshot of this name too, but are no part of the state that this manifest describes.
+   * Only for the kind `rollback`: the volumes that the rollback brought back into the project, under their
+   * names at that time. They also have a snapshot of this name, but are not part of the state that this
+   * manifest describes.
    */
   incoming: z.array(volume).optional(),
   /** Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get no snapshot. */
@@ -125,8 +124,8 @@ export function volumesWithSnapshot({
 }
 
 /**
- * Returns the images that a rollback needs. The last one with a reference is the one that the tag must mean. Containers can differ
- * in that: a stopped service with a profile keeps its image through many updates.
+ * Returns the images that a rollback needs. If several have the same reference, the last one gets the tag.
+ * That happens because a stopped service with a profile keeps its image through many updates.
  */
 export function imagesOf({
   containers,

@@ -33,11 +33,11 @@ export async function observeContainers(ctx: Ctx, deps: Deps, project: string): 
   return { containers: inDependencyOrder(members.map(saveContainer)), source: composeSourceOf(labels) };
 }
 
-/** Names of volumes that belong to a project if they exist, although no container or label may say so. */
+/** Names of volumes that belong to a project if they exist, even if no container or label refers to them. */
 export interface MoreVolumes {
   /** Those in its Compose files. */
   readonly declared?: readonly string[];
-  /** Those of a snapshot. They count as its own in any case. */
+  /** Those of a snapshot. They always count as the project's own. */
   readonly required?: readonly string[];
 }
 
@@ -107,7 +107,10 @@ export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string
   return members.toSorted((one, other) => createdMs(one) - createdMs(other));
 }
 
-/** Root reads and writes the files that labels name. So a label that the image may have set does not count. */
+/**
+ * Returns the labels that the container did not inherit from its image. Root reads and writes the files that
+ * labels name, so an image must not choose them.
+ */
 export async function ownLabelsOf(
   container: Container | undefined,
   inspectImage: InspectImage,

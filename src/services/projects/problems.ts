@@ -8,7 +8,10 @@ import type { Manifest } from './manifest.js';
 import type { ProjectProblem } from './project-requests.js';
 import type { UsabilityCheck } from './usability.js';
 
-/** Returns the problems of one project. Of its snapshots, it checks the one that a rollback would take, and the way back from the last rollback. */
+/**
+ * Returns the problems of one project. It checks two snapshots: the default target of a rollback, and the one
+ * that undoes the last rollback.
+ */
 export async function problemsOf(
   ctx: Ctx,
   deps: ProjectDeps,

@@ -11,7 +11,10 @@ import { settleUnfinished } from './removal.js';
 import { PROJECT_ROLLBACK } from './rollback-kind.js';
 import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
 
-/** The plugin does not notice when the user ends the command, so a request must not act much later than it was made. */
+/**
+ * Short, because the plugin does not notice an interrupted command, and must not act long after the user has
+ * given up.
+ */
 const WAIT_TIMEOUT_MS = 20_000;
 
 const KINDS = [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING];
@@ -48,7 +51,7 @@ export class ProjectLocks {
   }
 
   /**
-   * Runs a change when no other one runs, and nothing unfinished is left.
+   * Runs a change exclusively, after cleaning up unfinished snapshots.
    * @throws `conflict` if an operation of the project does not end soon
    */
   run<Result>(ctx: Ctx, project: string, change: () => Promise<Result>): Promise<Result> {

@@ -11,7 +11,10 @@ import type { Configuration, Manifest, SavedFile } from './manifest.js';
 export interface ProjectRequests {
   /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */
   list(ctx: Ctx): Promise<ListedProject[]>;
-  /** Returns the interrupted rollbacks, and the snapshots on which users rely although they cannot be used, or soon will not. */
+  /**
+   * Returns the interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon
+   * will be.
+   */
   problems(ctx: Ctx): Promise<ProjectProblem[]>;
   /** Describes a project, also one that does not exist. */
   describe(ctx: Ctx, project: string): Promise<ProjectView>;
@@ -24,11 +27,13 @@ export interface ProjectRequests {
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /**
    * Begins a snapshot if Compose is about to change something, and records what Compose applies.
-   * @throws `conflict` if writers would wait for too long or a rollback lacks its files, or `no_space`; it has then stopped nothing
+   * @throws `conflict` if writers would wait too long, or if a rollback has not restored its files;
+   *   `no_space`. No container is stopped in these cases
    */
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
   /**
-   * Begins a rollback, or returns the one to that snapshot that runs already or lacks only its files.
+   * Begins a rollback. Returns an existing rollback to that snapshot if it is running, or has only its files
+   * left to restore.
    * @throws `not_found`; `conflict` if something that it needs is missing
    */
   rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
@@ -76,12 +81,10 @@ export interface Usability {
   readonly intactParts: readonly string[];
 }
 
-/** A project in the list. */
 export interface ListedProject extends ProjectView {
   readonly snapshots: readonly ListedSnapshot[];
 }
 
-/** A project snapshot in the list. */
 export interface ListedSnapshot extends ProjectSnapshotView, Usability {}
 
 /** Something about a project that its user must know. */
@@ -93,7 +96,6 @@ export interface ProjectProblem {
   readonly todo: string;
 }
 
-/** Asks for a snapshot. */
 export interface ProjectSnapshotRequest {
   readonly project: string;
   readonly name?: string | undefined;
@@ -143,7 +145,6 @@ export interface BegunUpdate extends BegunSnapshot {
   readonly handover: string;
 }
 
-/** Asks for a rollback. */
 export interface ProjectRollbackRequest {
   readonly project: string;
   readonly snapshot: string;
@@ -166,14 +167,20 @@ export interface BegunRollback {
   readonly preparations: readonly string[];
   /** The volumes that get the data of the snapshot. */
   readonly volumes: readonly string[];
-  /** They keep their present data: a rollback that has failed has used up their snapshot, or an earlier one had no room to take it. */
+  /**
+   * The volumes that keep their data: a failed rollback has consumed their snapshot, or an earlier one had no
+   * space to take it.
+   */
   readonly unchangedVolumes: readonly string[];
   /** The volumes of the snapshot that no longer exist. No container had them then. */
   readonly skippedVolumes: readonly string[];
   readonly setAside: readonly SetAsideVolume[];
   /** The snapshot with the newer state. */
   readonly keptAs: string;
-  /** The snapshot with the state before an attempt that has failed. `keptAs` then has what that attempt has left. */
+  /**
+   * After a failed attempt: the snapshot of the state before that attempt. `keptAs` then has the state after
+   * it.
+   */
   readonly firstKeptAs?: string | undefined;
   /** The step of the operation that waits for the files. */
   readonly handover: string;
@@ -188,13 +195,14 @@ export interface BegunRollback {
 /** Moves projects between hosts. Unlike `ProjectRequests`, it works for the projects of all hosts. */
 export interface ProjectMoveRequests {
   /**
-   * Begins the move of a project, or returns the one to that host that runs already. It has stopped nothing if it throws.
-   * @throws `not_found`; `conflict` with all that is in the way; `invalid_argument` if CLUSTER_API is off on one of the two hosts
+   * Begins the move of a project, or returns the one to that host that runs already. It has stopped nothing
+   * if it throws.
+   * @throws `not_found`; `conflict` with all obstacles; `invalid_argument` if CLUSTER_API is off on one of
+   *   the two hosts
    */
   begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove>;
 }
 
-/** Asks for the move of a project. */
 export interface ProjectMoveRequest {
   readonly project: string;
   /** The ID of the new host. */

@@ -63,12 +63,11 @@ import { UsabilityCheck } from './usability.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from './volume-operations.js';
 
-/** After this time, a snapshot is too old to stand for the same update. */
+/** After this time, a snapshot no longer counts as part of the same update. */
 const SAME_UPDATE_MS = 3_600_000;
 /** How long a list waits for the hosts and pools of the volumes. */
 const CHECK_MS = 4000;
 
-/** Implements `ProjectRequests`. */
 export class ProjectService implements ProjectRequests {
   readonly #deps: ProjectDeps;
   readonly #locks: ProjectLocks;
@@ -151,7 +150,7 @@ export class ProjectService implements ProjectRequests {
         objects.containers,
       );
       const draft = await saveDraft(ctx, deps, { project, kind: 'manual', name, objects, deployment });
-      // The user has gone on with the project.
+      // The user has changed the project since the interrupted rollback, so it is no longer reported.
       if ((await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
         await deps.files.deleteInterruptedRollback(project);
       return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
@@ -211,7 +210,8 @@ export class ProjectService implements ProjectRequests {
         return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
       }
       const firstKeptAs = await this.#keptByFailed(ctx, target);
-      // The rollback that has failed may have used up snapshots. This one completes it.
+      // The failed rollback may have consumed snapshots. This one skips those volumes, and completes the
+      // rest.
       const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
       const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
       const preparations = await prepareRollback(
@@ -319,7 +319,10 @@ export class ProjectService implements ProjectRequests {
     );
   }
 
-  /** True if there is nothing to go back to: Compose creates the volumes before it calls the provider. */
+  /**
+   * True if the project has no earlier state. Its volumes may exist, because Compose creates them before it
+   * calls the provider.
+   */
   async #isNew(ctx: Ctx, objects: ProjectObjects): Promise<boolean> {
     if (objects.containers.length > 0) return false;
     const volumes = await Promise.all(

@@ -10,7 +10,7 @@ import { noteEvent } from './events.js';
 /** Removes a project snapshot with the snapshots of its volumes, and the tags that only it needs. */
 export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
   const { project, name } = manifest;
-  // Nothing changes if the host of a volume is unavailable.
+  // Finds the parts first, so that nothing changes if the host of a volume is unavailable.
   const found = await findParts(ctx, deps, manifest);
   await deps.files.save({ ...manifest, state: 'removing' });
   for (const { volume } of found) {

@@ -32,7 +32,7 @@ export async function replaceContainers(
   const { engine } = deps;
   const { target, kept } = rollback;
   const unchanged = new Set<string>();
-  // A prune may have taken some.
+  // A prune may have removed some of them.
   for (const id of unchangedContainers(rollback))
     if (await engine.inspect(ctx, 'containers', id)) unchanged.add(id);
   for (const { id } of kept.containers.toReversed()) {
@@ -58,14 +58,15 @@ export async function createContainers(
   for (const { name, spec, isMounted } of target.volumes)
     if (isMounted && (await engine.inspect(ctx, 'volumes', name)) === null)
       await engine.create(ctx, 'volumes', name, spec);
-  // Also before the containers: if one of them fails, `compose up` must not find the newer images.
+  // Restores the tags before the containers too: if creating one fails, `compose up` must not find the newer
+  // images.
   await restoreReferences(ctx, deps, target);
   const newIds = new Map<string, string>();
   for (const container of target.containers.filter(({ id }) => !unchanged.has(id))) {
     const spec = withNewIds(container.spec, newIds);
     newIds.set(container.id, await restoreContainer(ctx, deps, { ...container, spec }));
   }
-  // Each container has needed the tag for its own image.
+  // Restores the tags again, because creating each container has moved the tag to its own image.
   await restoreReferences(ctx, deps, target);
   return target.containers.map((one) => ({
     ...one,

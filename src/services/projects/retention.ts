@@ -27,10 +27,10 @@ interface Automatic {
 }
 
 /**
- * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first of the last series, and
- * those that are irreplaceable.
+ * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first
+ * of the last series, and those that are irreplaceable.
  * @returns one sentence for each that stays only because it is irreplaceable
- * @throws `unavailable` if the host of a volume is; it has then removed nothing
+ * @throws `unavailable` if the host of a volume is down. Nothing is removed then
  */
 export async function removeOldUpdates(
   ctx: Ctx,
@@ -49,8 +49,8 @@ export async function removeOldUpdates(
 }
 
 /**
- * Checks that the pools have the space for a snapshot of the volumes. A lack of space deletes no snapshot before its time: only those
- * beyond `keep` go, which the user may just have lowered.
+ * Checks that the pools have space for a snapshot of the volumes. A lack of space never deletes a snapshot
+ * early. It deletes only those beyond `keep`, which the user may just have lowered.
  * @throws `no_space` with the remedy
  */
 export async function requireRoom(
@@ -82,7 +82,10 @@ async function findShortage(
   }
 }
 
-/** Advises the smallest loss that frees enough: a lower number, and only otherwise snapshots that retention spares. */
+/**
+ * Suggests the smallest loss that frees enough space: a lower `keep`, or else removing snapshots that
+ * retention protects.
+ */
 async function adviseOnRoom(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -112,7 +115,10 @@ async function adviseOnRoom(
   return `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`;
 }
 
-/** Returns as many of the candidates as take the missing space in that pool; none if all of them take less. */
+/**
+ * Returns the first candidates that together free the missing space in that pool; none if all of them are not
+ * enough.
+ */
 async function firstThatFree(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -180,7 +186,7 @@ async function irreplaceableFor(
   return found;
 }
 
-/** It has the last state that has run for long, so it is the way back from the whole series. */
+/** This snapshot has the last state that ran for a long time, so it undoes the whole series of updates. */
 function firstOfLastSeries(automatic: readonly Manifest[]): Manifest | undefined {
   return automatic.findLast(({ createdAt }, index) => {
     const previous = automatic[index - 1];

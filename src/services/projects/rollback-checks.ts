@@ -14,9 +14,10 @@ import { findVolume, knownVolume } from './volume-operations.js';
 type Now = Pick<Manifest, 'containers'>;
 
 /**
- * Checks that all that the snapshot needs exists, and that nothing is in its way. Only then it restores its volumes from the trash.
- * @returns one sentence for each volume that it has restored
- * @throws `conflict` with the remedy; `unavailable` if the host of a volume is
+ * Checks that everything the snapshot needs exists, and that nothing blocks the rollback. Only then restores
+ * its volumes from the trash.
+ * @returns one sentence for each restored volume
+ * @throws `conflict` with the remedy; `unavailable` if the host of a volume is down
  */
 export async function prepareRollback(
   ctx: Ctx,
@@ -131,7 +132,10 @@ async function rejectOtherUsers(
   );
 }
 
-/** If a newer volume has its name, it gets another one until the containers have stopped. */
+/**
+ * If a newer volume has its name, the restored volume gets a temporary name until the containers have
+ * stopped.
+ */
 async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: SavedVolume): Promise<string> {
   const { id, name, spec } = volume;
   const newName = nameOutOfTrash(deps, target, volume);

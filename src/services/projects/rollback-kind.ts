@@ -29,10 +29,8 @@ import { noteEvent } from './events.js';
 import { findExchanged } from './exchanges.js';
 import { observeContainers } from './observation.js';
 
-/** The name of this kind of operation. */
 export const PROJECT_ROLLBACK = 'project rollback';
 
-/** Checks the parameters. */
 export const rollbackParameters = z.object({
   project: z.string(),
   snapshot: z.string(),
@@ -62,14 +60,16 @@ const SWITCH = 'rolling back the volumes';
 const FILES_MS = 10_000;
 const FILES_POLL_MS = 25;
 
-/** Records that the command has restored the files of this rollback. If it lacked only these, it has succeeded now. */
+/**
+ * Records that the command has restored the files. If the rollback failed only for lack of them, it now
+ * counts as succeeded.
+ */
 export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
   const restored = { ...rollback, checkpoint: { hasRestoredFiles: true } satisfies Checkpoint };
   const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
   return lackedOnlyFiles ? { ...restored, state: 'succeeded', error: '' } : restored;
 }
 
-/** True after `withRestoredFiles`. */
 function hasRestoredFiles(rollback: OperationRecord): boolean {
   return checkpointOf({ checkpoint: checkpointShape }, rollback).hasRestoredFiles;
 }
@@ -83,7 +83,6 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
   }
 }
 
-/** Creates the kind. */
 export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters, Checkpoint> {
   const step = (
     name: string,
@@ -127,7 +126,7 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   };
 }
 
-/** Says what the rollback has done differently in a full pool. Empty if nothing. */
+/** Describes how a full pool has changed the rollback. Empty if it has not. */
 async function describeLackOfRoom(ctx: Ctx, deps: ProjectDeps, { kept, target }: Rollback): Promise<string> {
   const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
   const unsaved = kept.volumes.filter(({ lacksSnapshot }) => lacksSnapshot).map(({ name }) => name);
@@ -180,7 +179,10 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
   await limitSnapshots(ctx, deps, rollback);
 }
 
-/** The snapshots with the replaced data prove the switch, also if restored records have lost the child. */
+/**
+ * Checks the switch by the snapshots of the replaced data, because a restore of older records may have lost
+ * the child.
+ */
 async function awaitSwitch(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -232,7 +234,7 @@ async function restoreContainers(
 ): Promise<void> {
   await restoreVolumeNames(ctx, deps, rollback);
   const replace = () => replaceContainers(ctx, deps, rollback);
-  // A prune can take what the first attempt has just created.
+  // Retries once, because a prune can remove what the first attempt has just created.
   const successors = await replace().catch(replace);
   await operation.containers.replace(ctx, successors, rollback.target.networks);
 }
@@ -249,7 +251,7 @@ async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest):
   );
 }
 
-/** Leaves a file on this host if the command is gone, because the record of the operation expires. */
+/** If the command was killed, records that in a file on this host, because the operation's record expires. */
 async function checkFiles(
   ctx: Ctx,
   deps: ProjectDeps,

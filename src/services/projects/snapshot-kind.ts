@@ -12,7 +12,6 @@ import { completeSnapshot, settleUnfinished } from './removal.js';
 import { removeOldUpdates } from './retention.js';
 import { snapshotVolumes } from './volume-operations.js';
 
-/** The name of this kind of operation. */
 export const PROJECT_SNAPSHOT = 'project snapshot';
 
 const parametersShape = z.object({
@@ -37,7 +36,6 @@ const HANDOVER_POLL_MS = 200;
 /** Tells whether a request waits for the end of an operation. */
 export type IsAwaited = (operation: string) => boolean;
 
-/** Creates the kind. */
 export function projectSnapshotKind(
   deps: ProjectDeps,
   isAwaited: IsAwaited,
@@ -90,7 +88,8 @@ function stoppedBy({ parameters }: Running, { containers }: Manifest): SavedCont
 
 async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Running): Promise<void> {
   const { project, keep } = operation.parameters;
-  // Not before the volumes have their snapshots: after a failure, the next run would find nothing changed, and take none.
+  // Records the deployment only after the snapshots exist. Otherwise, after a failure, the next run would see
+  // no change and take no snapshot.
   if (draft.next) await recordDeployment(ctx, deps, project, draft.next);
   await completeSnapshot(deps, draft);
   if (keep === null) return;

@@ -1,4 +1,7 @@
-/** Finds out what the snapshot of a project costs, and whether an update may pay that. Nothing here stops a container. */
+/**
+ * Estimates the cost of a project snapshot, and checks that it is acceptable for an update. Nothing here
+ * stops a container.
+ */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';

@@ -57,7 +57,7 @@ export class UsabilityCheck {
 
   /**
    * Lists the snapshots of a volume.
-   * @throws `unavailable` if its host is
+   * @throws `unavailable` if its host is down
    */
   snapshotsOf(volume: string): Promise<Snapshot[]> {
     const answer = this.#snapshots.get(volume) ?? this.#deps.snapshots.list(this.#limited, volume);

@@ -14,7 +14,7 @@ import { findVolume } from './volume-operations.js';
 /** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */
 const MAX_STEM = 190;
 
-/** Returns the name for a volume whose own name another one needs. */
+/** Returns the substitute name for a volume that must give up its own name. */
 function nameBeside(volume: string, snapshot: string): string {
   return `${volume.slice(0, MAX_STEM)}-${snapshot}`;
 }
@@ -64,7 +64,8 @@ async function restoreName(ctx: Ctx, deps: ProjectDeps, volume: SavedVolume, asi
   const holder = deps.records.volume(name);
   if (holder !== null) await deps.renameVolume(ctx, holder, aside);
   await failPoint('after project has set a volume aside');
-  // The engine forgets the labels of a volume when it does not find it. With those of the newer one, Compose would offer to delete the data.
+  // This inspection makes the engine forget the newer volume's labels, because it finds no volume. With those
+  // labels, Compose would offer to delete the data.
   await deps.engine.inspect(ctx, 'volumes', name);
   await deps.renameVolume(ctx, own, name);
   await failPoint('after project has renamed a volume');

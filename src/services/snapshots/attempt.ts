@@ -1,6 +1,6 @@
 /**
- * One attempt to take a snapshot of several volumes at one point in time: pause all writers, capture all, let the writers go on, and
- * only then commit the captures, or keep them private.
+ * One attempt to take a snapshot of several volumes at one point in time: pause all writers, capture all,
+ * resume the writers, and only then commit the captures, or keep them private.
  *
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no host has attached the volume meanwhile.
@@ -35,7 +35,6 @@ import {
   renewCaptureRoute,
 } from './routes.js';
 
-/** What to take. */
 export interface AttemptPlan {
   readonly volumes: readonly VolumeKey[];
   readonly label: Omit<SnapshotLabel, 'createdAt' | 'fileSystemBytes' | 'dataBytes'>;
@@ -53,7 +52,10 @@ interface Part {
   readonly controller: string;
   /** The host that uses the volume, or else its controller, which can attach it without etcd. */
   readonly pausedOn: string;
-  /** `begun`: the call that begins it has not returned. `ending`: a renewal may no longer find it. */
+  /**
+   * `begun`: the request to pause has not returned yet. `ending`: the pause may be gone, so a failed renewal
+   * is ignored.
+   */
   pause: 'begun' | 'held' | 'ending' | 'ended';
   isMounted: boolean;
   /** Null until its capture is prepared. */
@@ -74,7 +76,10 @@ type Save = (part: Part, taken: Taken) => Promise<unknown>;
 const RENEW_MS = 1000;
 /** An estimate can be wrong. A freeze is given up when it has lasted this many times as long, and `graceMs` more. */
 const OVERRUN = { factor: 3, graceMs: 2000 };
-/** A capture that copies nothing for this long has stopped, unless its estimate explains that: sharing blocks reports no progress. */
+/**
+ * A capture counts as stalled if it copies nothing for this long. A longer estimate raises the limit, because
+ * sharing blocks reports no progress.
+ */
 const STALL_MS = 30_000;
 /** How long to try to tell other hosts that the attempt is over. They also find that out by themselves. */
 const CLEAN_UP_MS = 3000;
@@ -103,7 +108,8 @@ async function createAttempt(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): P
 }
 
 async function findPart(ctx: Ctx, deps: SnapshotDeps, key: AttemptKey): Promise<Part> {
-  // In this order, an attachment is either known here, or changes the record later.
+  // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
+  // change of the volume's record.
   const volume = await findVolume(ctx, deps, key.volume);
   await deps.records.fetch(ctx, volume.name);
   const controller = runningController(deps, volume);

@@ -19,7 +19,6 @@ import { serveController } from './storing-host.js';
 import { Summaries } from './summaries.js';
 import { servePauses } from './using-host.js';
 
-/** What the rest of the plugin gets. */
 export interface BuiltSnapshots {
   readonly service: SnapshotService;
   /** For the runner. */
@@ -28,12 +27,11 @@ export interface BuiltSnapshots {
   readonly privateSnapshots: PrivateSnapshots;
 }
 
-/** What snapshots get from the rest of the plugin. */
 export interface SnapshotParts extends SnapshotDeps {
   readonly link: Link;
 }
 
-/** Builds the service, and serves the calls of other hosts until the signal aborts. */
+/** Serves the calls of other hosts until `life` aborts. */
 export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots {
   const summaries = new Summaries(parts);
   const kind = snapshotKind(parts);

@@ -1,10 +1,13 @@
 /**
- * The operation that gives a clone its data. It runs on the host that stores the origin; volumes/requests/cloning.ts begins it.
+ * The operation that gives a clone its data. It runs on the host that stores the origin;
+ * volumes/requests/cloning.ts begins it.
  *
  * INVARIANTS
- * - It reserves no volume. If the origin goes, the clone gets all of its data or none. If the clone goes, the copy ends.
+ * - It reserves no volume. If the origin is removed, the clone gets all of its data or none. If the clone is
+ *   removed, the copy stops.
  * - It never replaces data of the clone: after a restore of older records, containers may have written to it.
- * - A clone whose copy has failed stays, and says why. Without it, Docker would give its containers a new, empty volume.
+ * - A clone whose copy has failed stays, and says why. Without it, Docker would give its containers a new,
+ *   empty volume.
  */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
@@ -30,7 +33,6 @@ import type { SnapshotService } from './snapshot-service.js';
 import { missingSnapshotError } from '../../volumes/volume-errors.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
-/** What the copy of a clone works with. */
 export interface CloneDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'pools' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
@@ -119,7 +121,7 @@ const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => 
   if (snapshot !== undefined) return;
   await clone.children.begin(ctx, 'snapshot', async (parent) => {
     const name = temporaryName(clone);
-    // Restored records may have forgotten the child that has taken it.
+    // The snapshot may exist without its child operation, after a restore of older records.
     if ((await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name)) return null;
     if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
     await rejectLongHold(ctx, deps, originName);
@@ -219,11 +221,11 @@ async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
   }
 }
 
-/** The copy may have ended just after the removal of the clone has looked for its data. */
+/** Deletes data that the copy finished just after the clone's removal had checked for data. */
 async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Clone): Promise<void> {
   const { name, id } = clone.parameters;
   const { pool } = clone.checkpoint();
-  // A clone that has been ready is none of this operation's business: it may be in the trash, or back under another name.
+  // Leaves a clone alone that was ever ready: it may be in the trash, or restored under another name.
   const removing = records.volume(name);
   const isOver = removing?.id === id ? removing.cloning !== undefined : await records.isGone(ctx, id);
   if (pool !== undefined && isOver && (await records.trash.fetch(ctx, id)) === null)

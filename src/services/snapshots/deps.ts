@@ -1,4 +1,3 @@
-/** What the files for taking snapshots work with. */
 import type { OwnEvents } from '../../docker/own-events.js';
 import type { LinkCalls } from '../../cluster/link/link.js';
 import type { Operations } from '../../operations/operations.js';
@@ -19,7 +18,6 @@ type OfVolumes =
   | 'stopping'
   | 'snapshotSpace';
 
-/** The parts of this host. */
 export interface SnapshotDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly link: Pick<LinkCalls, 'request'>;
   readonly spaces: SpaceReports;

@@ -8,7 +8,6 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import type { AttemptKey } from './routes.js';
 
-/** Takes and reads private snapshots. */
 export interface PrivateSnapshots {
   /**
    * Takes one, from any host. The caller has reserved the volumes, and can release them afterwards.
@@ -25,12 +24,11 @@ export interface PrivateSnapshots {
 /** Reads the copy of a volume. `file` is a path on the host. The signal aborts if the snapshot is given up. */
 export type ReadCopy<Result> = (ctx: Ctx, file: string, volume: VolumeRecord) => Promise<Result>;
 
-/** Asks for a private snapshot. */
 export interface PrivateRequest {
   /** The ID of the operation that needs it. */
   readonly operation: string;
   readonly volumes: readonly VolumeKey[];
-  /** Nobody has asked for it just now, so it must leave space for others. */
+  /** True for a scheduled snapshot, which must leave more free space in the pool. */
   readonly isRoutine: boolean;
   readonly maxHoldMs: number | undefined;
   /** Tells users how to allow a longer hold, such as `take it with --yes`. */

@@ -1,9 +1,11 @@
 /**
- * The operation that returns volumes to a snapshot. It runs on the host that stores the first one, and calls the others.
+ * The operation that returns volumes to a snapshot. It runs on the host that stores the first one, and calls
+ * the others.
  *
  * INVARIANTS
- * - All that is slow or likely to fail comes first, while containers still run and the operation can be canceled.
- * - Once a volume has other data, the operation waits for hosts and for space instead of leaving the others behind.
+ * - All that is slow or likely to fail comes first, while containers still run and the operation can be
+ *   canceled.
+ * - Once one volume is rolled back, the operation waits for hosts and for space until all others are too.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
@@ -29,7 +31,6 @@ import {
 import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
 
-/** What a rollback works with. */
 export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
   readonly operations: Operations;
   readonly snapshots: Pick<SnapshotService, 'list'>;
@@ -48,14 +49,13 @@ type Parameters = z.infer<typeof parametersShape>;
 const checkpointShape = z.object({
   /** Names of the volumes that have the data of the snapshot. */
   replaced: z.array(z.string()).default([]),
-  /** Those of them whose snapshot has become their data. */
+  /** The replaced volumes whose snapshot was consumed: it became their live data. */
   exchanged: z.array(z.string()).default([]),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Rollback = RunningOperation<Parameters, Checkpoint>;
 
-/** Returns the kind of operation that rolls volumes back. */
 export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Checkpoint> {
   return {
     name: KIND,
@@ -106,8 +106,8 @@ export async function beginRollback(
 }
 
 /**
- * Returns the running rollback that the request repeats. A second one must not be queued: it would replace what containers write
- * after the first, and its user would never hear which snapshot has the data from before both.
+ * Returns the running rollback that the request repeats. A second one must not be queued: it would overwrite
+ * what containers write after the first, and its user would not learn which snapshot has the original data.
  * @throws `conflict` if another rollback has one of the volumes
  */
 async function findRunning(
@@ -212,7 +212,7 @@ async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<v
   await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));
 }
 
-/** The convergence that follows the change of the hold may fail. That must not keep the containers from starting. */
+/** Changing the hold also converges the volumes, which may fail. The containers must still be restarted. */
 async function endExclusiveHold(ctx: Ctx, { records }: RollbackDeps, rollback: Rollback): Promise<void> {
   await rollback.hold(ctx, 'none').catch((reason: unknown) => {
     const volumes = rollback.volumes.flatMap(({ name }) => records.volume(name) ?? []);

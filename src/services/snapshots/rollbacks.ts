@@ -10,15 +10,16 @@ export const PREPARED = 'freeing the volumes';
 /** Returns volumes to a snapshot, from any host. */
 export interface Rollbacks {
   /**
-   * Begins an operation of the kind `rollback`. It checks all volumes before it changes one, and once it has changed one it finishes
-   * all. It waits for the release of volumes whose containers have just stopped. If the same rollback is running, it returns that.
-   * @throws `not_found` if a volume or its snapshot does not exist; `in_use` if containers use a volume and may not be restarted;
-   * `conflict` if another rollback has a volume, or if one has a snapshot `keepAs`; `unavailable` if a host with the data is
+   * Begins an operation of the kind `rollback`. It checks all volumes before it changes one, and once it has
+   * changed one it finishes all. It waits for the release of volumes whose containers have just stopped. If
+   * the same rollback is running, it returns that.
+   * @throws `not_found` if a volume or its snapshot does not exist; `in_use` if containers use a volume and
+   *   may not be restarted; `conflict` if another rollback has a volume, or if one has a snapshot `keepAs`;
+   *   `unavailable` if a host with the data is down
    */
   begin(ctx: Ctx, request: RollbackRequest): Promise<OperationRecord>;
 }
 
-/** Asks for a rollback. */
 export interface RollbackRequest {
   /** Names of the volumes. Different hosts may store and use them. */
   readonly volumes: readonly string[];

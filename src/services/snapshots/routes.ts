@@ -25,7 +25,7 @@ export interface SnapshotKey {
 
 /** Asks to get ready for a capture. */
 export interface Preparation extends AttemptKey, SnapshotKey {
-  /** Nobody has asked for the snapshot just now, so it must leave space for others. */
+  /** True for a scheduled snapshot, which must leave more free space in the pool. */
   readonly isRoutine: boolean;
 }
 
@@ -53,12 +53,11 @@ export type PauseAction = 'freeze' | 'renew' | 'end' | 'cancel';
 
 /** An answer of the link has 1 MiB at most. */
 export const PAGE_LENGTH = 1000;
-/** For calls that wait for no copy. A disk gets 10 s. */
+/** The timeout of calls that do not wait for a copy. It exceeds the 10 s timeout of a disk. */
 const ANSWER_MS = 15_000;
 
 const volume = z.object({ name: z.string(), id: z.string() });
 const name = z.string().regex(SNAPSHOT_NAME);
-/** Checks an `AttemptKey`. */
 export const attemptKey = z.object({ volume, attempt: z.string() });
 const label = z.object({
   name,
@@ -156,7 +155,6 @@ export const listRoute: RequestRoute<Listing, Snapshot[]> = {
   timeoutMs: ANSWER_MS,
 };
 
-/** Deletes a snapshot. */
 export const deleteRoute: RequestRoute<Deletion, undefined> = {
   name: 'snapshot-delete',
   action: 'delete a snapshot on',
@@ -173,7 +171,6 @@ export const prepareRoute: RequestRoute<Preparation, SnapshotCost> = {
   output: cost,
 };
 
-/** Captures the data. */
 export const captureRoute: RequestRoute<AttemptKey, undefined> = {
   name: 'snapshot-capture',
   action: 'take a snapshot on',
@@ -181,7 +178,7 @@ export const captureRoute: RequestRoute<AttemptKey, undefined> = {
   output: nothing,
 };
 
-/** Keeps a capture from its preparation to its commit, and answers with the bytes that it has copied. */
+/** Renews the lease of a capture, and returns the bytes copied so far. */
 export const renewCaptureRoute: RequestRoute<AttemptKey, number> = {
   name: 'snapshot-renew',
   action: 'take a snapshot on',

@@ -1,6 +1,7 @@
 /**
- * Refuses a schedule that would skip each snapshot while containers use its volume. The data decides, not the size of the volume: an
- * empty one can have a schedule in any pool. If it outgrows the limit later, schedules.ts records the skips, and `status` reports them.
+ * Rejects a schedule that would skip every snapshot while containers use its volume. The amount of data
+ * decides, not the volume's size, so an empty volume can have a schedule in any pool. If it outgrows the
+ * limit later, schedules.ts records the skips, and `status` reports them.
  */
 import type { Ctx } from '../../context.js';
 import type { Pool } from '../../dataplane/pools/pool.js';
@@ -25,7 +26,7 @@ export function describeLongHold({ holdMs }: SnapshotCost): string {
   return `its containers could not write for about ${hold}, and a schedule allows ${formatDuration(MAX_HOLD_MS)}`;
 }
 
-/** Says how a volume whose snapshots exceed `MAX_HOLD_MS` gets snapshots. */
+/** Returns the remedy for a volume whose snapshots exceed `MAX_HOLD_MS`. */
 export function remedyForLongHold(volume: string, { copyBytes, isInstant }: SnapshotCost): string {
   if (isInstant) return 'Take snapshots by hand, at a quiet time';
   // The pool needs the data, twice as much free for a scheduled snapshot, and its reserve.
@@ -94,7 +95,8 @@ export async function checkScheduleOfNewVolume(
 }
 
 /**
- * Checks that a move into a pool of this host does not stop the schedule of the volume. One that skips already is no obstacle.
+ * Checks that a move into a pool of this host does not break the volume's schedule. A schedule that already
+ * skips snapshots does not block the move.
  * @throws `conflict`
  */
 export async function checkScheduleOfMove(

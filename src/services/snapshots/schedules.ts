@@ -28,7 +28,6 @@ import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-lim
 import type { SnapshotService } from './snapshot-service.js';
 import { snapshotFields, type SnapshotFields } from './volume-fields.js';
 
-/** What the schedules work with. */
 export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly snapshots: SnapshotService;
   readonly operations: Operations;
@@ -51,7 +50,10 @@ export class SnapshotSchedules implements Schedule {
     return volumes.filter((volume) => this.#isScheduled(volume)).map(({ name }) => name);
   }
 
-  /** Only the pool knows whether a snapshot is due. Once an hour is enough to ask: each period begins with one. */
+  /**
+   * Only the pool knows whether a snapshot is due. Checking hourly is enough, because every period starts on
+   * the hour.
+   */
   dueRun(name: string): DueRun | null {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || !this.#isScheduled(volume)) return null;
@@ -81,7 +83,10 @@ export class SnapshotSchedules implements Schedule {
     }
   }
 
-  /** The operation may be the snapshot that an earlier process has begun for this schedule. One that has released the volume is no obstacle. */
+  /**
+   * True if an operation has reserved the volume, or is taking a snapshot of it. An earlier process may have
+   * started that snapshot for this schedule.
+   */
   async #hasOperation(ctx: Ctx, { id, reservation }: VolumeRecord): Promise<boolean> {
     const all = await this.#deps.operations.running(ctx);
     const running = all.filter(({ volumes }) => volumes.some((one) => one.id === id));
@@ -96,7 +101,8 @@ export class SnapshotSchedules implements Schedule {
     ctx.signal.throwIfAborted();
     await this.#recordSkip(ctx, volume, skip);
     const deleting = this.#deleteExpired(ctx, volume);
-    // What has prevented the snapshot may prevent this too. The retry repeats both.
+    // If the snapshot failed, the deletion may fail for the same cause. That is ignored, because the retry
+    // repeats both.
     await (skip === undefined ? deleting : deleting.catch(() => undefined));
     return skip === undefined ? 'done' : 'failed';
   }

@@ -1,6 +1,7 @@
 /**
- * The operation `snapshot`. It runs on the controller of its first volume. It has one step, because a capture survives no crash: the
- * step finds the snapshot complete, or deletes its parts and begins again.
+ * The operation `snapshot`. It runs on the controller of its first volume. It has one step, because a capture
+ * does not survive a crash. The step either finds the snapshot complete, or deletes its parts and starts
+ * over.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -37,8 +38,8 @@ interface Listed {
 }
 
 /**
- * Together the pauses are long enough for a plugin to restart. There is a last attempt, because each may hold
- * the writers, and because the volumes stay reserved.
+ * The pauses add up to enough time for a plugin to restart. The attempts are limited, because each may block
+ * the writers, and the volumes stay reserved.
  */
 const RETRY: Retry = {
   attempts: 5,

@@ -12,7 +12,6 @@ import type { SnapshotReference } from '../../lib/snapshot-names.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 
-/** Takes, lists and removes snapshots. */
 export interface SnapshotService {
   /** Returns what one snapshot of all these volumes costs. `holdMs` is 0 if no host uses any of them. */
   estimate(ctx: Ctx, volumes: readonly string[]): Promise<SnapshotCost>;
@@ -42,13 +41,19 @@ export interface SnapshotRequest {
   readonly volumes: readonly string[];
   /** What users call its object: the name of a volume or of a project. */
   readonly subject: string;
-  /** Without it, the name tells the time (`nameByTime`). The operation fails if a volume has a snapshot of this name. */
+  /**
+   * Without it, the name is derived from the time (`nameByTime`). The operation fails if a volume has a
+   * snapshot of this name.
+   */
   readonly name?: string | undefined;
   readonly kind: SnapshotKind;
   readonly project?: string | undefined;
   /** For a schedule: `hourly`, `daily` and so on. */
   readonly periods?: readonly string[] | undefined;
-  /** The operation fails if it expects that writers would wait for longer, and if they really wait about three times as long. */
+  /**
+   * The operation fails if the estimated wait of writers exceeds this, or if their actual wait exceeds about
+   * three times this.
+   */
   readonly maxHoldMs?: number | undefined;
   readonly parent?: Parent | undefined;
 }

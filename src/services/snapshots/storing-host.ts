@@ -63,7 +63,7 @@ export function serveController(life: Ctx, link: LinkRoutes, deps: SnapshotDeps)
   return (ctx, key, read) => captures.read(ctx, key, read);
 }
 
-/** Keeps each reservation to the end, because the volumes may be in one pool. */
+/** Holds all reservations until the end, because the volumes may share a pool. */
 async function findShortage(
   ctx: Ctx,
   deps: SnapshotDeps,
@@ -119,7 +119,10 @@ interface Capture {
   copy?: PrivateCopy;
 }
 
-/** The captures of this host. One that is not renewed is discarded, so the host that has asked for it may die. */
+/**
+ * The captures of this host. A capture that is not renewed is discarded, in case the requesting host has
+ * died.
+ */
 class Captures {
   readonly #life: Ctx;
   readonly #deps: SnapshotDeps;
@@ -134,13 +137,14 @@ class Captures {
   async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
     const { pools, snapshotSpace, targets } = this.#deps;
     const volume = await findVolume(ctx, this.#deps, key);
-    // A backup reads its private copy for hours, while the volume gets other snapshots.
+    // Discards earlier captures, but not private copies: a backup reads its copy for hours, while other
+    // snapshots are taken.
     for (const earlier of [...this.#captures.values()])
       if (earlier.volume.id === volume.id && !earlier.copy) await this.discard(earlier);
     await targets.startKeeper(ctx);
     const cost = await poolOf(pools, volume).snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
-    // A caller that has left may already have begun its next attempt.
+    // A caller that has disconnected may already have started its next attempt.
     if (ctx.signal.aborted) room.release();
     ctx.signal.throwIfAborted();
     const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
@@ -208,7 +212,7 @@ class Captures {
     );
   }
 
-  /** Never rejects: the pool removes what stays. */
+  /** Never rejects: the pool cleans up any leftovers. */
   async discard({ attempt, volume }: AttemptKey): Promise<void> {
     const capture = this.#captures.get(idOf({ attempt, volume }));
     if (!capture) return;

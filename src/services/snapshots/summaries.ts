@@ -1,4 +1,7 @@
-/** Keeps the summary in the record of each volume true that this host controls, also after older records were restored. */
+/**
+ * Keeps the snapshot summary up to date in the record of each volume that this host controls, also after a
+ * restore of older records.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { dataBytesOf, type Snapshot } from '../../dataplane/pools/snapshots.js';
@@ -68,7 +71,10 @@ export class Summaries {
       await this.#update(ctx, volume, false).catch(() => undefined);
   }
 
-  /** Asks the pool again, because any host can have changed the snapshots. Nobody waits for this, since the pool may be away. */
+  /**
+   * Reads the pool again, because any host may have changed the snapshots. Runs in the background, because
+   * the pool may be unreachable.
+   */
   async #correctShared(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
     for (const { id } of volumes) this.#pending.add(id);
     for (const volume of volumes) {

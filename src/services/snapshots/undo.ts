@@ -12,7 +12,6 @@ import type { Rollbacks } from './rollbacks.js';
 import { SnapshotSchedules } from './schedules.js';
 import type { SnapshotService } from './snapshot-service.js';
 
-/** What these parts get from the rest of the plugin. */
 export interface UndoParts extends CloneDeps {
   readonly link: Link;
   readonly work: VolumeWork;
@@ -22,7 +21,6 @@ export interface UndoParts extends CloneDeps {
   readonly users: VolumeUsers;
 }
 
-/** What the rest of the plugin gets. */
 export interface Undo {
   readonly rollbacks: Rollbacks;
   readonly schedules: SnapshotSchedules;
@@ -30,7 +28,7 @@ export interface Undo {
   readonly kinds: readonly OperationKind[];
 }
 
-/** Builds the parts, and starts their work in the background, which ends when the signal aborts. */
+/** Starts background work, which ends when `life` aborts. */
 export function startUndo(life: Ctx, parts: UndoParts): Undo {
   parts.replicas.serve(life, parts.link);
   return {

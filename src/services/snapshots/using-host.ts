@@ -8,7 +8,7 @@ import type { SnapshotDeps } from './deps.js';
 import { findVolume } from './hosts.js';
 import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
 
-/** A flush only makes an estimate more exact, and a user waits for that. */
+/** Short, because a user is waiting and the flush only improves an estimate. */
 const FLUSH_MS = 3000;
 const POLL_MS = 100;
 
@@ -34,7 +34,7 @@ export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): vo
 async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Promise<boolean> {
   const { pauses, stopping, work } = deps;
   const volume = await findVolume(ctx, deps, input.volume);
-  // A freeze would use up the time that a container has for a clean stop.
+  // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
   while (!ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name))) await sleep(POLL_MS, ctx.signal);
   const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));
   await pauses.sync(ctx, { volume: volume.name, id: input.attempt });

@@ -21,7 +21,7 @@ export const snapshotOptions = {
 
 const bytes = z.number().nonnegative();
 
-/** What the controller of a volume has last seen of its snapshots. Only for showing: its pool is the truth. */
+/** The snapshots that the volume's controller last saw. For display only: the pool is the source of truth. */
 const snapshotSummary = z.object({
   count: z.int().positive(),
   /** Name of the one that was taken last, and its time (RFC 3339). */
@@ -34,18 +34,17 @@ const snapshotSummary = z.object({
     .optional(),
 });
 
-/** The part of a volume's record that is about its snapshots. */
 export type SnapshotSummary = z.infer<typeof snapshotSummary>;
 
 const shape = z.object({
   snapshotSchedule: snapshotOptions.snapshotSchedule.record.default(''),
   /** Missing if the volume has no snapshot. */
   snapshots: snapshotSummary.optional(),
-  /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
+  /** When (RFC 3339) and why the schedule last skipped a snapshot. Missing once it has taken one again. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
 });
 
 export type SnapshotFields = z.infer<typeof shape>;
 
-/** Without a schedule, no snapshot expires. */
+/** If the fields are damaged, the schedule is off, so no snapshot expires. */
 export const snapshotFields = volumeFields(shape, { snapshotSchedule: '' });

@@ -13,12 +13,14 @@ interface CreateOptions extends YesOption {
   readonly allowMissingFiles: boolean;
 }
 
-/** The plugin may have to ask all hosts for a project, and lets one of them write its cache to the disk. */
+/**
+ * The plugin may have to search all hosts for the project, and waits until one has flushed its page cache.
+ */
 const BEGIN_TIMEOUT_MS = 120_000;
 /** A first backup over a slow line takes days. */
 const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
-/** Runs `backup create`. The backup does not need this command to go on. */
+/** Runs `backup create`. The backup continues if the command is interrupted. */
 export const createBackup: Run<CreateOptions> = async ({ names: [volume], options }, context) => {
   const { admin } = context;
   const name = volume ?? options.project;
@@ -57,13 +59,11 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   };
 };
 
-/** Runs `backup release`. */
 export const releaseBackups: Run<{ readonly always: boolean }> = ({ names, options }, { admin }) =>
   forEachName(names, 'released', (volume) =>
     admin.post('/v1/backup-runs/release', { volume, isForGood: options.always }),
   );
 
-/** Runs `backup default`. */
 export const backupDefault: Run = async ({ names }, { admin }) => {
   if (names.some((text) => !text.includes('=')))
     throw new Failure(exitCodes.usage, 'use OPTION=VALUE, such as backup=daily:7');

@@ -19,7 +19,7 @@ import { type FallbackKind, fallbackKindOf } from './fallback.js';
 const LAST_BACKUP = { title: 'Last backup', isColumn: true, isFact: true };
 const LAST_VERIFICATION = { title: 'Last verification', isColumn: false, isFact: true };
 
-/** Each list of backups costs requests to the repository. A new backup shows at once all the same. */
+/** Listing backups sends requests to the repository, so it is rare. A new backup still appears at once. */
 const LIST_EVERY_MS = 600_000;
 
 const losses: Record<Exclude<FallbackKind, 'none'>, Omit<Fallback, 'time'>> = {
@@ -49,7 +49,7 @@ export const dashboard: DashboardPart = {
     ],
   },
   createApi(admin) {
-    // Each list starts restic, and has the backups of all volumes.
+    // Each call starts restic and returns the backups of all volumes, so callers share it.
     const listBackups = shareCalls(() => readBackups(admin));
     return {
       'GET /api/backups': async ({ volume = '' }) => backupsOf(await listBackups(), volume),

@@ -12,7 +12,6 @@ interface ListOptions {
   readonly quiet: boolean;
 }
 
-/** The command `backup ls`. */
 export const listBackups: Run<ListOptions> = async ({ names: [volume], options }, { admin }) => {
   const query = { repository: options.repo };
   const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);

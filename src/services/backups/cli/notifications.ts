@@ -10,7 +10,6 @@ interface SetOptions {
   readonly failuresOnly: boolean;
 }
 
-/** Runs `backup notify set`. */
 export const setNotification: Run<SetOptions> = async ({ names: [name], options }, context) => {
   // The parser has checked that the argument is one of the kinds.
   const kind = name as NotificationKind;
@@ -19,7 +18,6 @@ export const setNotification: Run<SetOptions> = async ({ names: [name], options 
   return { document: { kind }, text: `${kind} has accepted a test, and is called from now on\n` };
 };
 
-/** Runs `backup notify ls`. */
 export const listNotifications: Run = async (_call, { admin }) => {
   const { notifications } = await admin.get('/v1/notifications');
   const rows = notifications.map(({ kind, server, isForFailuresOnly, failure }) => {
@@ -30,6 +28,5 @@ export const listNotifications: Run = async (_call, { admin }) => {
   return { document: { notifications }, items: notifications, text };
 };
 
-/** Runs `backup notify rm`. */
 export const removeNotifications: Run = ({ names }, { admin }) =>
   forEachName(names, 'removed', (kind) => admin.remove('/v1/notifications/:kind', { kind }));

@@ -34,7 +34,7 @@ export const repairRepository: Run<RepairOptions> = async ({ names: [name = ''],
   };
 };
 
-/** A damaged backup still has most files. So its removal is advised only once a later one is intact. */
+/** A damaged backup still has most of its files. So this advises removal only if a later backup is intact. */
 function adviceFor(repository: string, damaged: Damaged): string[] {
   const commands = damaged
     .filter(({ isReplaced }) => !isReplaced)

@@ -45,7 +45,6 @@ const WARNING =
   'Keep the password and the URL in a safe place outside this cluster. The password is shown only once.\n' +
   'Without it, all backups in this repository are lost.\n';
 
-/** The command `backup repo add`. */
 export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = ''], options }, context) => {
   const access = await readAccess(options, context);
   const isGenerated = access.password === undefined;
@@ -56,7 +55,7 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   };
   let repository = await add(options.create && !isGenerated);
   if (repository === null && isGenerated) {
-    // The password comes first: the repository may be created even if this command is interrupted.
+    // Prints the password first: the plugin may create the repository even if this command is interrupted.
     if (options.format === undefined) await context.print(`Password: ${password}\n`);
     context.printError(WARNING);
     repository = await add(true);
@@ -84,7 +83,6 @@ function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
   ];
 }
 
-/** The command `backup repo update`. */
 export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''], options }, context) => {
   const body = {
     ...(await readAccess(options, context)),
@@ -96,7 +94,6 @@ export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''],
   return { document: { name }, text: `${name}\n` };
 };
 
-/** The command `backup repo ls`. */
 export const listRepositories: Run<QuietOption> = async ({ options: { quiet } }, { admin }) => {
   const { repositories } = await admin.get('/v1/repositories');
   const limit = (bytes: number) => (bytes === 0 ? '-' : `${size(bytes)}/s`);
@@ -112,7 +109,6 @@ export const listRepositories: Run<QuietOption> = async ({ options: { quiet } },
   return { document: repositories, items: repositories, text };
 };
 
-/** The command `backup repo rm`. */
 export const removeRepositories: Run<RemoveOptions> = ({ names, options }, { admin }) =>
   forEachName(names, 'removed', async (name) => {
     await admin.post('/v1/repositories/remove', { name, isForced: options.force });

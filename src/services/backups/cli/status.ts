@@ -66,7 +66,7 @@ export function* backupFindings(
       );
 }
 
-/** Many volumes have these problems at once, for one cause. */
+/** True for problems that affect many volumes for the same cause. They are reported once. */
 function isShared({ kind }: Problem): boolean {
   return kind === 'damaged' || kind === 'schedule lost';
 }
@@ -84,7 +84,7 @@ function* sharedFindings(volumes: readonly VolumeMessage[]): Generator<Finding> 
   }
 }
 
-/** A failure explains why the run is overdue. */
+/** Omits problems that follow from another one. For example, a failed backup is also overdue. */
 function withoutConsequences(problems: readonly Problem[]): Problem[] {
   const has = (wanted: Problem['kind']) => problems.some(({ kind }) => kind === wanted);
   return problems.filter(

@@ -20,13 +20,11 @@ import { type BackupCheckpoint, backupParameters } from './run.js';
 import { knownDefault } from '../records.js';
 import { withSummary } from '../volume-fields.js';
 
-/** Names what to back up. */
 export interface BackupSubject {
   readonly type: 'volume' | 'project';
   readonly name: string;
 }
 
-/** Asks for a backup. */
 export interface NewBackup extends BackupSubject {
   /** By default, the one that the options of the volumes name. */
   readonly repository?: string | undefined;
@@ -36,7 +34,6 @@ export interface NewBackup extends BackupSubject {
   readonly allowsMissingFiles?: boolean | undefined;
 }
 
-/** What a backup has made. */
 export interface BackupResult extends Pick<BackupCheckpoint, 'backups' | 'notes'> {
   readonly repository: string;
 }
@@ -55,7 +52,6 @@ const projectRoute: RequestRoute<string, FoundProject> = {
   timeoutMs: 20_000,
 };
 
-/** Begins the backups that users ask for. */
 export class BackupService {
   readonly #deps: MakingDeps;
   readonly #kind: BackupKind;
@@ -149,7 +145,10 @@ export class BackupService {
     throw new AppError('conflict', text);
   }
 
-  /** A host that has only the volumes counts if no host has containers: the project may be down. */
+  /**
+   * Prefers the host with the project's containers. If the project is down, takes a host that has its
+   * volumes.
+   */
   async #locateProject(ctx: Ctx, name: string): Promise<Located> {
     const { link, liveness, node: self, records } = this.#deps;
     const ask = async (node: string) => ({ node, ...(await link.request(ctx, node, projectRoute, name)) });

@@ -8,7 +8,6 @@ import { serveLabeledContainers } from './labeled-containers.js';
 import { BackupSchedules } from './schedules.js';
 import { serveUploads } from './upload.js';
 
-/** What the rest of the plugin gets. */
 export interface Making {
   readonly service: BackupService;
   readonly schedules: BackupSchedules;
@@ -16,7 +15,7 @@ export interface Making {
   readonly kinds: readonly OperationKind[];
 }
 
-/** Builds the parts, and serves other hosts until the signal aborts. */
+/** Serves the requests of other hosts until `life` aborts. */
 export function startMaking(life: Ctx, deps: MakingDeps): Making {
   const [manual, scheduled] = [manualBackupKind(deps), scheduledBackupKind(deps)];
   serveLabeledContainers(life, deps);

@@ -1,4 +1,3 @@
-/** What the files that make backups work with. */
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { ProjectRequests } from '../../projects/project-requests.js';
@@ -15,7 +14,6 @@ import type { Restic } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
 
-/** The parts of this host. */
 export interface MakingDeps extends Pick<
   VolumeDeps,
   'node' | 'extensions' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'pools'

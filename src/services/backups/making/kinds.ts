@@ -1,4 +1,7 @@
-/** The operations `backup` and `scheduled backup`. They run on the host of their project, or else on that with the data. */
+/**
+ * The operations `backup` and `scheduled backup`. They run on the project's host, or without a project on the
+ * host with the data.
+ */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
@@ -26,8 +29,8 @@ import { backupFields, summaryOf } from '../volume-fields.js';
 export type BackupKind = OperationKind<BackupParameters, BackupCheckpoint>;
 
 /**
- * Each run may stop containers or hold their writes, so there is a last one. Together the pauses are long enough
- * for the plugin of another host to restart.
+ * The attempts are limited, because each may stop containers or block their writes. The pauses add up to
+ * enough time for the plugin of another host to restart.
  */
 const RETRY: Retry = { attempts: 3, backoff: { minMs: 2000, factor: 8, maxMs: 15_000 } };
 
@@ -70,7 +73,7 @@ export function scheduledBackupKind(deps: MakingDeps): BackupKind {
   };
 }
 
-/** The repository is read first, so that one that fails stops no container. */
+/** Reads the repository first, so that no container is stopped if the repository is unusable. */
 async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
   const { dueAt, project } = running.parameters;
@@ -92,7 +95,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
       });
 }
 
-/** The backup is safe by now, so the operation succeeds anyway. The next run tries again. */
+/** The backup is already saved, so a failure here does not fail the operation. The next run retries. */
 async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'schedule');
   let failure: string | null = null;
@@ -103,13 +106,13 @@ async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
     ctx.log.warn({ operation: running.id, err }, 'cannot remove old backups');
     const { message } = AppError.from(err);
     await run.note(ctx, [`old backups stay: ${message}`]);
-    // The owner of an append-only repository wants that.
+    // An append-only repository refuses deletions by design, so that is not a failure.
     if (!hasProblem(err, 'append-only')) failure = message;
   }
   await deps.reports.retentionEnded(ctx, running.volumes, failure);
 }
 
-/** Returns false if it is not the time for that. */
+/** Returns false if the removal was skipped: this run made no backup, or a restore is running. */
 async function removeExpired(
   ctx: Ctx,
   deps: MakingDeps,
@@ -127,7 +130,7 @@ async function removeExpired(
   await deps.integrity.check(ctx, repository);
   const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
-  // Only a verification finds changed bytes, which new backups can share with the one that has failed it.
+  // A failed verification may mean corrupt data, and newer backups may share that data. So old ones stay.
   const unverified = volumes.filter(({ volume }) => summaryOf(volume).verifyFailure !== undefined);
   await run.note(
     ctx,
@@ -148,7 +151,7 @@ async function removeExpired(
   );
   if (!(await claimDailyPrune(ctx, deps, repository))) return true;
   await restic.prune(ctx, repository).catch(async (reason: unknown) => {
-    // Otherwise the next runs would skip the prune, and take that for a success.
+    // Releases today's claim. Otherwise the next runs would skip the prune and report success.
     if (!hasProblem(reason, 'append-only'))
       await deps.state.transact(ctx, { if: [], then: [{ delete: backupKeys.prune(repository.id) }] });
     throw reason;
@@ -181,7 +184,9 @@ async function scheduledVolumes(
   );
 }
 
-/** All backups wait for a prune, so the cluster begins only one a day. */
+/**
+ * A prune blocks all backups, so the cluster runs at most one a day. Returns true if this host may run it.
+ */
 async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
   const [key, now] = [backupKeys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
@@ -194,7 +199,7 @@ async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repo
 async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'manual');
   await run.cleanUp(ctx);
-  // A repository that does not answer must not keep the operation from its end.
+  // An unreachable repository must not prevent the operation from ending.
   await run.disownOpenUpload(ctx).catch(async (reason: unknown) => {
     ctx.signal.throwIfAborted();
     await run.note(ctx, [

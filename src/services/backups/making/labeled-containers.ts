@@ -1,4 +1,7 @@
-/** Does what the labels of containers ask for around the snapshot of a backup, on whichever host they run. */
+/**
+ * Stops containers and runs commands before and after the snapshot of a backup, as their labels request. The
+ * containers may be on any host.
+ */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -9,14 +12,16 @@ import type { OperationContainers } from '../../../operations/suspension/operati
 import type { MakingDeps } from './deps.js';
 import { type LabeledCommand, type Phase, type BackupLabels, backupLabelsOf } from './labels.js';
 
-/** Checks a `UsingHost`. */
 export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.string()).min(1) });
 /** A host, with the names of the volumes that it uses. */
 export type UsingHost = z.infer<typeof usingHostShape>;
 
 const texts = z.array(z.string());
 const preparedShape = z.object({ stop: texts, notes: texts, failures: texts });
-/** The IDs of the containers to stop for the snapshot, what users should know, and why the backup will not be what they have asked for. */
+/**
+ * `stop` has the IDs of the containers to stop for the snapshot. `failures` says which labels had no effect,
+ * which fails the backup.
+ */
 type Prepared = z.infer<typeof preparedShape>;
 
 const beforeRoute: RequestRoute<string[], Prepared> = {
@@ -34,7 +39,7 @@ const afterRoute: RequestRoute<string[], string[]> = {
   output: z.array(z.string()),
 };
 
-/** The volumes are reserved meanwhile, so a command that hangs must not be awaited for ever. */
+/** The volumes stay reserved while a command runs, so it needs a timeout. */
 const COMMAND_MS = 3_600_000;
 
 interface Labeled extends BackupLabels {

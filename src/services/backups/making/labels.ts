@@ -16,7 +16,7 @@ export interface LabeledCommand {
 
 /** What a container asks of a backup. */
 export interface BackupLabels extends Readonly<Record<Phase, LabeledCommand | null>> {
-  /** `for good`: somebody else starts it again. */
+  /** `for good`: the backup does not restart the container. */
   readonly stop: 'for the snapshot' | 'for good' | null;
   /** The labels that do not count, because the image may have set them. */
   readonly ignored: readonly string[];
@@ -38,7 +38,8 @@ export function backupLabelsOf(container: JsonObject, image: JsonObject | null):
     const label = [`${PREFIX}archive-${phase}`, `${PREFIX}exec-${phase}`].find((one) => valueOf(one) !== '');
     return label === undefined ? null : { label, text: valueOf(label), user: valueOf(`${label}.user`) };
   };
-  // Any other value is the name of a group. The volume says which backup is meant, so groups do not matter here.
+  // Any other value names a group of containers. Groups are ignored: the volume already identifies the
+  // backup.
   const isSet = (name: string) => !['', 'false'].includes(valueOf(`${PREFIX}${name}`));
   const forGood = isSet('stop-during-backup-no-restart') ? 'for good' : null;
   const stop = isSet('stop-during-backup') ? 'for the snapshot' : forGood;

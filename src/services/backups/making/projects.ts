@@ -44,9 +44,9 @@ const projectSourceShape = configurationShape.shape.source.extend({
 });
 type ProjectSource = z.infer<typeof projectSourceShape>;
 
-/** As for project snapshots, whose command also restores these files. */
+/** The same limit as for project snapshots. */
 const MAX_BYTES = 2 * 2 ** 20;
-/** Compose files can name each other. */
+/** Limits the nesting of Compose files that include each other. */
 const MAX_DEPTH = 5;
 
 /** Describes a project, also one that this host does not have. */
@@ -101,7 +101,10 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   };
 }
 
-/** After `compose down`, no container names the files. So this host remembers what its containers have last said. */
+/**
+ * After `compose down`, no container has labels that name the Compose files. So this host caches the last
+ * known paths.
+ */
 async function findSource(
   ctx: Ctx,
   { paths, projects }: MakingDeps,
@@ -111,7 +114,8 @@ async function findSource(
   const { source } = await projects.describe(ctx, name);
   const file = paths.view(path.join(paths.cache, 'project-sources', `${name}.json`));
   const known = await readJsonFile(file, projectSourceShape, 'damaged').catch(() => null);
-  // Any host can ask for a backup, and can restore a volume with the label of any project. So only a mount counts.
+  // Any host can request a backup, and can restore a volume with any project's label. So the containers are
+  // trusted only if they mount an openebs volume.
   const isUnrelated = containers.length > 0 && !volumes.some(({ id, isMounted }) => id !== null && isMounted);
   if (source.files.length === 0 || isUnrelated)
     return known ?? { ...source, files: [], envFiles: [], boundPaths: [] };

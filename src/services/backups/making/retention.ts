@@ -2,13 +2,15 @@
  * Decides which scheduled backups are due and which have expired, from what a repository has. Pure functions.
  *
  * INVARIANTS
- * - A volume removes only the scheduled backups that it has made itself. The volume from which it was restored may still be in use in
- *   another cluster.
+ * - Retention removes only the scheduled backups of this very volume. The volume from which it was restored
+ *   may still be in use in another cluster.
  * - Each hour, day, week or month counts once, however often it was backed up.
- * - The sequence numbers of a volume's backups say which are the oldest, never their times (lib/time-schedule.ts).
+ * - The sequence numbers of a volume's backups say which are the oldest, never their times
+ *   (lib/time-schedule.ts).
  * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
- * - The files of a project stay while their run has a backup of a volume, and until a later backup has replaced them.
+ * - The files of a project stay while their run has a backup of a volume, and until a later backup has
+ *   replaced them.
  */
 import { allSharpDrops, copiesKeptForDrops, type Decline } from '../../../lib/sharp-drops.js';
 import {
@@ -35,11 +37,14 @@ export interface ScheduledVolume {
 export interface FinishedRun {
   /** Its tag `run`. */
   readonly id: string;
-  /** True for a backup of an interrupted attempt, which this run has made again. */
+  /** True for a backup from an interrupted attempt, which this run has repeated. */
   readonly hasReplaced: (backup: Backup) => boolean;
 }
 
-/** The place of a new backup in its series. `project` is that of the last one, which counts while no container names another. */
+/**
+ * The position of a new backup in its series. `project` comes from the previous backup, and is used if no
+ * container names a project.
+ */
 export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
 
 interface SeriesBackup extends Backup {
@@ -72,7 +77,10 @@ export function dueBackup(
   };
 }
 
-/** A run can save a volume and still fail, for example without its dump. Its retry must make a new backup. */
+/**
+ * A run can save a volume and still fail, for example if its dump failed. The retry must then make a new
+ * backup.
+ */
 function isAfterLastSuccess({ id, time }: Backup, volume: VolumeRecord): boolean {
   const { failure, last } = summaryOf(volume);
   if (failure === undefined) return false;
@@ -118,7 +126,10 @@ function keptForDrops(series: readonly Backup[]): Backup[] {
   return [...copiesKeptForDrops(series, dataBytesOf, allSharpDrops(series, dataBytesOf))];
 }
 
-/** Returns the backups beyond the numbers of the schedule, and those that a later one of the same hour, day... has replaced. */
+/**
+ * Returns the backups that exceed the schedule's counts, and those that a later backup of the same period has
+ * replaced.
+ */
 function surplusOf(schedule: Schedule, series: readonly SeriesBackup[]): SeriesBackup[] {
   const counted = withoutRepeatedPeriods(series);
   return [...counted.filter((one) => one.periods?.length === 0), ...expiredCopies(schedule, counted)];
@@ -140,8 +151,8 @@ function withoutRepeatedPeriods(series: readonly SeriesBackup[]): SeriesBackup[]
 }
 
 /**
- * Returns the backups of projects' files that are no longer needed. A run has no such backup after `compose down`, and one with fewer
- * files while containers are missing. Neither replaces the older ones.
+ * Returns the backups of project files that are no longer needed. After `compose down` such a backup may have
+ * no files, and while containers are missing it has fewer. Neither replaces an older one.
  */
 function expiredProjectFiles(
   all: readonly Backup[],

@@ -1,11 +1,15 @@
 /**
- * One run of a backup: it takes a private snapshot of its volumes at one point in time, uploads each, and last the files of their
- * project. The snapshot survives no crash, so an interrupted run begins again; restic then sends only what the repository lacks.
+ * One run of a backup: it takes a private snapshot of its volumes at one point in time, uploads each, and
+ * last the files of their project. The snapshot does not survive a crash, so an interrupted run starts over;
+ * restic then sends only what the repository lacks.
  *
  * INVARIANTS
- * - The volumes are reserved only from the first command of a container to the last one, not during the upload.
- * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the cleanup resumes them.
- * - The checkpoint names an upload until restic has said how it has ended. What it has saved otherwise may lack files, and is disowned.
+ * - The volumes are reserved only from the first command of a container to the last one, not during the
+ *   upload.
+ * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the
+ *   cleanup resumes them.
+ * - The checkpoint names an upload until restic has reported its result. If the upload is interrupted, its
+ *   backup may lack files and is invalidated.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
@@ -30,7 +34,6 @@ import type { SeriesPlace } from './retention.js';
 import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
 import { rejectVanishedFiles } from './vanished-files.js';
 
-/** Checks `BackupParameters`. */
 export const backupParameters = z.object({
   /** Name of the repository. */
   repository: z.string(),
@@ -43,7 +46,6 @@ export const backupParameters = z.object({
   /** When a schedule has found the backup to be due. */
   dueAt: z.string().optional(),
 });
-/** What the record of a backup keeps of its request. */
 export type BackupParameters = z.infer<typeof backupParameters>;
 
 export const backupCheckpoint = z.object({
@@ -51,22 +53,20 @@ export const backupCheckpoint = z.object({
   runs: z.int().default(0),
   /** The hosts whose containers wait for `resumeContainers`. */
   hosts: z.array(usingHostShape).default([]),
-  /** The upload whose end is unknown. */
+  /** The upload that has started and has not reported a result. */
   openUpload: z.object({ run: z.string(), volume: z.string() }).nullable().default(null),
   /** What users should know. */
   notes: z.array(z.string()).default([]),
-  /** Why the present run will fail, but only after it has saved the volumes. */
+  /** Errors that will fail this run, after it has saved the volumes. */
   failures: z.array(z.string()).default([]),
   /** The result. */
   backups: z
     .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
     .default([]),
 });
-/** What a backup has done so far. */
 export type BackupCheckpoint = z.infer<typeof backupCheckpoint>;
 export type RunningBackup = RunningOperation<BackupParameters, BackupCheckpoint>;
 
-/** A volume of a run. */
 export interface RunVolume {
   readonly key: VolumeKey;
   /** Only for a scheduled backup. */
@@ -114,20 +114,21 @@ export class BackupRun {
     }
   }
 
-  /** Lets the containers go on, and frees the volumes. */
+  /** Restarts the stopped containers, runs their post-backup commands, and releases the volumes. */
   async cleanUp(ctx: Ctx): Promise<void> {
     const { hosts } = this.#saved;
     if (hosts.length > 0) {
       const problems = await resumeContainers(ctx, this.#deps, this.#operation.containers, hosts);
       await this.note(ctx, problems);
-      // The service may be down now, and nobody reads the remark of a scheduled backup.
+      // These problems fail the run: the application may be down, and nobody reads the notes of a scheduled
+      // backup.
       await this.#addFailures(ctx, problems);
       await this.#save(ctx, { hosts: [] });
     }
     await this.#operation.release(ctx);
   }
 
-  /** Keeps restores from the backup that an interrupted upload may have saved. */
+  /** Invalidates the backup that an interrupted upload may have saved, so that no restore uses it. */
   async disownOpenUpload(ctx: Ctx): Promise<void> {
     const { openUpload } = this.#saved;
     if (openUpload === null) return;
@@ -172,7 +173,7 @@ export class BackupRun {
     await this.#deps.reports.backedUp(life, project ?? volumes[0]?.key.name ?? '', reported);
   }
 
-  /** A file that cannot be read must not leave the volumes without a backup. */
+  /** An unreadable project file must not prevent the backup of the volumes. */
   async #readProject(ctx: Ctx, project: string): Promise<ReadProject | null> {
     try {
       const repository = await this.#repositoryForHostFiles(ctx);
@@ -188,7 +189,10 @@ export class BackupRun {
     }
   }
 
-  /** Another host can begin a backup here, and can change the record of its repository at any time. */
+  /**
+   * Checks the repository at each use: another host can start a backup here, and can change the repository's
+   * record at any time.
+   */
   async #repositoryForHostFiles(ctx: Ctx): Promise<Repository> {
     const { allowed, node, records, repositories } = this.#deps;
     const repository = await repositories.get(ctx, this.#operation.parameters.repository);
@@ -279,7 +283,7 @@ export class BackupRun {
       await this.#save(ctx, { openUpload: null });
       return backup;
     } catch (reason) {
-      // The signal says why the copy was lost.
+      // If the snapshot was lost, the abort reason is the better error.
       ctx.signal.throwIfAborted();
       if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await this.#save(ctx, { openUpload: null });
       throw reason;

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - While nothing is due, a check reads only from memory.
  * - A backup that is due begins or is reported as failed. Only another operation on its volume delays it.
- * - The clock of this host says what is due, also if another host runs the backup. Two clocks could find it due again and again.
+ * - The clock of this host says what is due, also if another host runs the backup. With two clocks that
+ *   differ, the backup could be repeated endlessly.
  * - A host that was off makes one backup, not all that it has missed.
  */
 import { z } from 'zod';
@@ -87,7 +88,7 @@ export class BackupSchedules implements Schedule {
     const plan = this.#planOf(volume);
     const { pool } = volume.replicas[0];
     return {
-      // A week or a month begins with a day.
+      // Weekly and monthly periods start at the start of a day, so `daily` covers them.
       period: plan.schedule.has('hourly') ? 'hourly' : 'daily',
       settings: JSON.stringify([volume.id, formatSchedule(plan.schedule), this.#repositoryOf(plan), pool]),
       run: (ctx, attempt) => this.#backUp(ctx, volume, attempt),
@@ -131,7 +132,10 @@ export class BackupSchedules implements Schedule {
     });
   }
 
-  /** A failure counts only once the user can see it. If shared state is unavailable, the next check tries again. */
+  /**
+   * Returns `failed` only if the failure was recorded for the user. If shared state is unavailable, the next
+   * check retries.
+   */
   async #report(ctx: Ctx, volume: VolumeRecord, reason: string): Promise<Outcome> {
     try {
       await this.#deps.reports.backupFailed(ctx, { subject: volume.name, volumes: [keyOf(volume)], reason });
@@ -177,7 +181,7 @@ export class BackupSchedules implements Schedule {
     });
   }
 
-  /** A plugin that restarts counts, because it goes on with its operations. */
+  /** A host whose plugin is restarting counts as available, because it resumes its operations. */
   #isAvailable(node: string): boolean {
     const { liveness, node: self, records } = this.#deps;
     return node === self || (records.isOfCluster(node) && !isUnavailable(liveness, node));
@@ -186,7 +190,8 @@ export class BackupSchedules implements Schedule {
   #joinsProjectBackup(name: string, repository: Repository, now: Date): boolean {
     const volume = this.#deps.records.readableVolume(name);
     if (!volume || this.#repositoryOf(this.#planOf(volume))?.id !== repository.id) return false;
-    // Its own host may have a clock that is ahead. The two hosts would then back it up again and again.
+    // The clock of the volume's host may be ahead of this one. Both hosts would then repeat its backup
+    // endlessly.
     const isAhead = Date.parse(backupFields.of(volume).scheduledBackup?.at ?? '') > now.getTime();
     return !isAhead && this.#mayBeDue(volume, now);
   }

@@ -26,10 +26,10 @@ import {
 import type { MakingDeps } from './deps.js';
 import { knownDefault } from '../records.js';
 
-/** What Docker has been told about a volume. */
+/** The labels and options that Docker stores for a volume. */
 type DockerFacts = Pick<VolumeDescription, 'labels' | 'dockerOptions'>;
 
-/** What to say about the backup of one copy. */
+/** The destination and the metadata for the backup of one copy. */
 export interface Upload {
   /** Name of the repository. */
   readonly repository: string;
@@ -69,7 +69,10 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
   });
 }
 
-/** Each engine has its own labels of a volume. Compose compares those of the host that uses it, so these come first. */
+/**
+ * Each engine stores its own labels for a volume. Prefers those of the host that uses it, because Compose
+ * compares them.
+ */
 export async function findDockerFacts(
   ctx: Ctx,
   { link, liveness, records }: MakingDeps,
@@ -86,7 +89,7 @@ export async function findDockerFacts(
   return unlabeled[0] ?? { labels: {} };
 }
 
-/** Lets the host with a copy upload it. */
+/** Asks the host that has the copy to upload it. */
 export function uploadCopy(
   ctx: Ctx,
   { link }: MakingDeps,

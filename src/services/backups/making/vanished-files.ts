@@ -1,4 +1,7 @@
-/** Notices that a file of a project is gone, by comparison with its last backup. That is the same on each host, also after a move. */
+/**
+ * Detects missing files of a project by comparing them with its last backup. That works on any host, also
+ * after a move.
+ */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
@@ -64,7 +67,7 @@ async function readLastFiles(
       // With a manual backup, the user can also accept that all files are gone.
       (hasFiles(one) || one.kind === 'manual'),
   );
-  // A backup from a clock that was ahead would stay the last one.
+  // Skips backups dated in the future. Otherwise one from a wrong clock would hide all later ones.
   const backup = own.findLast(({ time }) => Date.parse(time) <= Date.now()) ?? own.at(-1);
   if (backup === undefined) return null;
   return readProjectBackup(ctx, { restic, repository, backup }).catch((reason: unknown) => {

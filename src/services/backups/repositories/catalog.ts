@@ -11,7 +11,6 @@ import type { Repositories } from './repositories.js';
 /** A stream, because the answer can be larger than that of a request. */
 const listRoute: Route<string> = { name: 'backup-list', action: 'list the backups on', input: z.string() };
 
-/** What the catalog works with. */
 export interface CatalogDeps {
   readonly node: string;
   readonly link: Pick<Link, 'stream' | 'serveStream'>;
@@ -22,7 +21,7 @@ export interface CatalogDeps {
 /** Like `Restic.list`, but if this host does not find the repository, it asks the host that has added it. */
 export type Catalog = Pick<Restic, 'list'>;
 
-/** Creates the catalog, which answers other hosts until the signal aborts. */
+/** The catalog serves other hosts until `process` aborts. */
 export function createCatalog(process: Ctx, { link, node, repositories, restic }: CatalogDeps): Catalog {
   link.serveStream(process, listRoute, async (ctx, { input }) => {
     const backups = await restic.list(ctx, await repositories.get(ctx, input));

@@ -1,4 +1,4 @@
-/** Checks what a user says about a repository, before anything is tried. */
+/** Validates the settings of a repository, without connecting to it. */
 import { AppError } from '../../../errors.js';
 import type { RepositoryAccess } from '../restic/access.js';
 import { type Location, parseLocation } from '../restic/location.js';

@@ -6,7 +6,6 @@ import { type CheckRequest, hasProblem, type Repository, type Restic } from '../
 import type { BackupReports } from '../watch/backup-reports.js';
 import type { Repositories } from './repositories.js';
 
-/** What checks and repairs work with. */
 export interface IntegrityDeps {
   readonly restic: Pick<Restic, 'check' | 'forget' | 'list' | 'repair'>;
   readonly repositories: Pick<Repositories, 'get'>;
@@ -19,10 +18,9 @@ export interface DamagedBackup extends Backup {
   readonly isReplaced: boolean;
 }
 
-/** Which damaged backups a repair removes. `replaced`: all, but only if each of them is replaced. */
+/** Which damaged backups a repair removes. `replaced` removes them only if each has a later intact backup. */
 export type Removal = 'none' | 'replaced' | 'all';
 
-/** What a repair has found and done. */
 export interface RepairResult {
   /** The backups that are still damaged. The repository is intact if there are none. */
   readonly damaged: readonly DamagedBackup[];
@@ -31,12 +29,13 @@ export interface RepairResult {
 
 /** A check that takes longer than this is not repeated with each backup. */
 const QUICK_CHECK_MS = 30_000;
-/** The result of such a check counts for this many times its duration. */
+/** A slow check stays valid for this many times its duration. */
 const SLOW_CHECK_FACTOR = 10;
 
 /**
- * Checks a repository again after it has looked damaged. It also looks so while old backups are removed, so this check has a lock.
- * @throws `failure`, unless that says "damaged" and the repository is intact
+ * Repeats a check with a lock after a repository appeared damaged. Without a lock, an intact repository can
+ * appear damaged while old backups are removed.
+ * @throws `failure`, unless it reports damage and the repository is intact
  */
 export async function throwUnlessIntact(
   ctx: Ctx,
@@ -49,7 +48,7 @@ export async function throwUnlessIntact(
   try {
     await restic.check(ctx, repository, { ...request, locks: true });
   } catch (reason) {
-    // A repository that takes no lock must not hide its damage.
+    // If the lock cannot be taken, reports the original damage.
     throw hasProblem(reason, 'full', 'failed', 'unreachable') ? failure : reason;
   }
 }
@@ -57,7 +56,7 @@ export async function throwUnlessIntact(
 /** Runs the checks and repairs of this host, and reports their results. */
 export class Integrity {
   readonly #deps: IntegrityDeps;
-  /** By the ID of a repository: until when its last slow check counts, by the monotonic clock. */
+  /** Repository ID -> when the result of its last slow check expires, by the monotonic clock. */
   readonly #intactUntilMs = new Map<string, number>();
 
   constructor(deps: IntegrityDeps) {
@@ -101,11 +100,12 @@ export class Integrity {
       const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one));
       return { ...backup, isReplaced: later.some((one) => replaces(one, backup)) };
     });
-    // While a server hides its files for a moment, all backups look damaged.
+    // Removal needs this caution because all backups appear damaged while a server's files are briefly
+    // unavailable.
     const mayRemove = ({ isReplaced }: DamagedBackup) =>
       removal === 'all' || (removal === 'replaced' && isReplaced);
     if (!damaged.every(mayRemove)) return { damaged, removed: [] };
-    // Besides `damaged`, these are only incomplete backups and their marks, which nobody restores.
+    // Besides `damaged`, the IDs include only incomplete backups and their markers, which are never restored.
     await restic.forget(ctx, repository, shortIds);
     this.#intactUntilMs.delete(repository.id);
     await this.check(ctx, repository).catch((cause: unknown) => {
@@ -117,7 +117,10 @@ export class Integrity {
   }
 }
 
-/** The volume of another cluster, or the empty one that Compose has created after a fire, has only the same name. */
+/**
+ * The name is not enough: a volume of another cluster can have it, or an empty one that Compose created after
+ * a data loss.
+ */
 function replaces(later: Backup, earlier: Backup): boolean {
   if (later.type !== earlier.type || later.name !== earlier.name) return false;
   return later.type === 'volume' ? later.lineage === earlier.lineage : hasFiles(later) || !hasFiles(earlier);

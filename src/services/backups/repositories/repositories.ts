@@ -20,7 +20,6 @@ export interface Repositories {
   get(ctx: Ctx, name?: string): Promise<Repository>;
 }
 
-/** Creates the reader. */
 export function createRepositories(
   state: Pick<State, 'range'>,
   cache: Pick<RecordCache, 'list'>,

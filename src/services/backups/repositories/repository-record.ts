@@ -2,14 +2,12 @@
 import { z } from 'zod';
 import { type Codec, codec } from '../../../cluster/state/codec.js';
 
-/** Valid names of repositories. */
 export const repositoryNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
 
 /** One line: a line break would add a setting to the file that restic reads. */
 const line = z.string().regex(/^[^\p{Cc}]{1,2000}$/u);
 const pem = z.string().min(1).max(20_000);
 
-/** Checks `RepositoryCredentials`. */
 export const credentialsShape = z.strictObject({
   /** S3: the ID of the access key. REST: the user. */
   user: line.optional(),
@@ -43,7 +41,6 @@ export const repositoryAccessShape = z.object({
   downloadLimit: z.int().nonnegative().optional(),
 });
 
-/** The codec of the record. */
 export const repositoryRecord = codec('repository', {
   ...repositoryAccessShape.shape,
   /** restic's ID of the repository. */

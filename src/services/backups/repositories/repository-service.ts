@@ -41,7 +41,6 @@ export type RepositoryChanges = {
   readonly [Field in Exclude<keyof RepositoryAccess, 'name'>]?: RepositoryAccess[Field] | undefined;
 };
 
-/** What the service works with. */
 export interface RepositoryServiceDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'transact'>;
@@ -97,7 +96,7 @@ export class RepositoryService {
   }
 
   /**
-   * Changes how the cluster reaches a repository, after it has tried the new way.
+   * Changes how the cluster reaches a repository, after testing the new settings.
    * @throws `not_found`; `conflict` if that leads to another repository; RepositoryError
    */
   async update(ctx: Ctx, name: string, changes: RepositoryChanges, makesDefault: boolean): Promise<void> {
@@ -183,7 +182,7 @@ function rejectTakenName(all: readonly Repository[], name: string): void {
   throw new AppError('conflict', `repository ${name} already exists: ${remedy}`);
 }
 
-/** Their backups would fail, or would silently go to the next repository. */
+/** Without the repository, the backups of its volumes would fail, or silently go to the next repository. */
 function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, isDefault: boolean): void {
   const defaults = knownDefault(records);
   const isUsedBy = (repository: string, hasSchedule: boolean) =>
@@ -215,7 +214,10 @@ function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
   return { name, kind, url, id, isDefault, uploadLimit, downloadLimit, hostKeys: fingerprints };
 }
 
-/** The cluster can no longer restore them, and an empty repository may get the same name. */
+/**
+ * Clears the volumes' summaries of backups in a removed repository. The cluster can no longer restore these,
+ * and an empty repository may get the same name.
+ */
 async function forgetBackupsIn(
   ctx: Ctx,
   records: RepositoryServiceDeps['records'],

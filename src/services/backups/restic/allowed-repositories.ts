@@ -29,7 +29,7 @@ export class AllowedRepositories {
   }
 
   /**
-   * Creates the file unless it exists. Call it at each start, so that only the first one counts.
+   * Creates the file unless it exists. Call it at each start; only the first call has an effect.
    * @param urls of the repositories that are known to come from root on this host
    */
   initialize(urls: readonly string[]): Promise<void> {
@@ -50,7 +50,7 @@ export class AllowedRepositories {
   }
 
   /**
-   * Call it before any use of a repository. It accepts each server.
+   * Call it before any use of a repository. It restricts only directories, not servers.
    * @throws RepositoryError `missing` with the remedy
    */
   async rejectUnlessAllowed({ host, repository: { name, url } }: Attempt): Promise<void> {

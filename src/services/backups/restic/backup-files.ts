@@ -17,7 +17,7 @@ export interface SparseFile {
   readonly hexPath: string;
 }
 
-/** More than BackupFiles.pm writes. */
+/** The limit is above the largest list that BackupFiles.pm writes. */
 export const MAX_SPARSE_LIST_BYTES = 17 * 2 ** 20;
 
 const LIST_IN_JOB = '/sparse/list';
@@ -51,7 +51,10 @@ export function parseSparseFiles(text: string, paths: readonly string[] = ['/'])
     .toSorted((one, other) => other.holeBytes - one.holeBytes);
 }
 
-/** Each file costs a start of restic. Returns those for which that pays also if the volume has room for them without holes. */
+/**
+ * Returns the files with the most holes. Each file costs one start of restic, so a restore writes the others
+ * sparsely only if it runs out of space.
+ */
 export function worthwhileAmong(files: readonly SparseFile[]): SparseFile[] {
   return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MOST_WORTHWHILE_FILES);
 }

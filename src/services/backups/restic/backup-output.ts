@@ -4,7 +4,6 @@ import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './fail
 import { backupStatus, type BackupSummary, backupSummary, surveyMessage } from './messages.js';
 import type { BackupRequest, RepositoryError } from './restic.js';
 
-/** Takes the lines of the job. */
 export class BackupOutput {
   /** Set once restic has saved a snapshot. It also does that if it cannot read some files. */
   summary: BackupSummary | undefined;

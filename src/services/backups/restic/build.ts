@@ -9,22 +9,22 @@ import { type LockDeps, lockOwnerOf, RepositoryLocks } from './locks.js';
 import type { Restic } from './restic.js';
 import { createSetup, type RepositorySetup } from './setup.js';
 
-/** What restic needs from the rest of the plugin. */
 export interface ResticDeps
   extends Pick<CommandDeps, 'jobs' | 'directories' | 'hostName' | 'timeouts'>, Omit<LockDeps, 'commands'> {
   readonly paths: Pick<HostPaths, 'view' | 'cache'>;
 }
 
-/** The two ways to use restic. */
 export interface BuiltRestic {
   readonly restic: Restic;
   readonly setup: RepositorySetup;
 }
 
-/** With less free space, restic works without its cache: slower, but a full disk is when a backup matters most. */
+/**
+ * With less free space, restic runs without its cache. That is slower, but backups must work on a full disk.
+ */
 const MIN_FREE_BYTES = 512 * 2 ** 20;
 
-/** Builds both. `ctx` lives as long as the process. */
+/** `ctx` lives as long as the process. */
 export function buildRestic(ctx: Ctx, deps: ResticDeps): BuiltRestic {
   const { cluster, directories, hostName, jobs, link, node } = deps;
   const commands = new ResticCommands({

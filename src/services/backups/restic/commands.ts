@@ -47,7 +47,6 @@ export interface Timeouts {
   readonly probeMs: number;
 }
 
-/** What commands need from their host. */
 export interface CommandDeps {
   readonly jobs: Jobs;
   readonly directories: Pick<AllowedRepositories, 'rejectUnlessAllowed'>;
@@ -64,7 +63,10 @@ const TIMEOUTS: Timeouts = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_
 const CACHE_MOUNT = '/cache';
 const EXIT_PARTIAL = 3;
 const EXIT_INTERRUPTED = 130;
-/** The attributes need SYS_ADMIN. plugin/roles/confine.c takes away all else that it allows, and needs SETPCAP for that. */
+/**
+ * The attributes need SYS_ADMIN. plugin/roles/confine.c blocks all other uses of that capability, and needs
+ * SETPCAP to do so.
+ */
 const CONFINED = { prefix: [MOUNTER, 'confine'], capabilities: ['SYS_ADMIN', 'SETPCAP'] };
 const PLAIN = { prefix: [], capabilities: [] };
 const ENVIRONMENT = {
@@ -73,7 +75,6 @@ const ENVIRONMENT = {
   RESTIC_PROGRESS_FPS: '1',
 };
 
-/** Runs the commands of this host. */
 export class ResticCommands {
   readonly #deps: CommandDeps;
   readonly #running = new Set<string>();
@@ -170,7 +171,8 @@ export class ResticCommands {
     };
     const probeTimer = isProbe ? setTimeout(giveUp, probeMs).unref() : undefined;
     const retries = new Retries(isProbe ? probeRetryMs : retryMs);
-    // After a damaged pack, restic names each file that it could not write. These lines push the cause out of the last ones.
+    // After a damaged pack, restic prints a line for each file that it could not write. The job keeps only
+    // the last lines, so the cause is saved here.
     const damage: string[] = [];
     const onErrorLine = (line: string) => {
       if (damage.length === 0 && showsDamage(line)) damage.push(line);

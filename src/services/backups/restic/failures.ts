@@ -94,7 +94,7 @@ export function unreadFileOf(line: string): UnreadFile | null {
   return { path: asText(item), cause: asText(asObject(error)['message']).split(': ').at(-1) ?? '' };
 }
 
-/** True if restic says that it has uploaded something again which the repository had lost. It counts that as an error. */
+/** True if restic reports that it has uploaded lost data again. restic counts that as an error. */
 export function isHealed(line: string): boolean {
   return /(?:storing the file again|the repository could be damaged, run .*)$/.test(textOfErrorLine(line));
 }

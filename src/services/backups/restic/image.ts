@@ -1,4 +1,6 @@
-/** Lets the job of a backup mount the copy of a volume for itself (plugin/roles/read.c). Nothing of that outlasts the job. */
+/**
+ * Lets a backup job mount the copy of a volume privately (plugin/roles/read.c). The mount ends with the job.
+ */
 import path from 'node:path';
 import type { FileSystem } from '../../../config/values.js';
 import type { Job } from '../../../dataplane/jobs/jobs.js';

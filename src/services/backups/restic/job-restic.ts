@@ -42,7 +42,6 @@ import {
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
 
-/** The parts that run restic. */
 export interface ResticParts {
   readonly commands: ResticCommands;
   readonly locks: RepositoryLocks;
@@ -51,21 +50,20 @@ export interface ResticParts {
 
 const READING = ['DAC_OVERRIDE'];
 const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
-/** A backup outlasts the lock of a host that has died, which expires after 30 minutes. */
+/** A backup waits longer than the 30 minutes after which the lock of a dead host expires. */
 const BACKUP_WAIT_MINUTES = 45;
 const REMOVAL_WAIT_MINUTES = 10;
 /** About 50,000 backups. */
 const MAX_LIST_BYTES = 48 << 20;
-/** For how long a repository counts as the right one. Each check costs a job and half a second of a processor. */
+/** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
 const CHECKED_MS = 30_000;
 const RESTORE_ROOT = '/target';
 /** restic says this if it cannot delete a file, and can still exit with 0. */
 const NOT_REMOVED = 'unable to remove';
 
-/** Runs restic on this host. */
 export class JobRestic implements Restic {
   readonly #parts: ResticParts;
-  /** By the name of a repository: its record at the last check, and the time of that by the monotonic clock. */
+  /** Repository name -> its record at the last check, and the time of that check by the monotonic clock. */
   readonly #checked = new Map<string, { readonly record: string; readonly at: number }>();
 
   constructor(parts: ResticParts) {
@@ -73,7 +71,7 @@ export class JobRestic implements Restic {
   }
 
   async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
-    // A user waits for the list, and only the check gives up within seconds on a server that is down.
+    // Forces the check, because it fails within seconds if the server is down, and a user is waiting.
     this.#checked.delete(repository.name);
     await this.#rejectOther(ctx, repository);
     const command = { words: ['snapshots', '--json', `--tag=${OWN_TAG}`] };
@@ -126,7 +124,8 @@ export class JobRestic implements Restic {
   ): Promise<SparseFile[]> {
     const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
     const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
-      // Most backups have no list. And a damaged repository must still give the files that it has.
+      // Most backups have no list. And a restore from a damaged repository must still recover the intact
+      // files.
       if (hasProblem(reason, 'failed', 'damaged')) return '';
       throw reason;
     });
@@ -197,7 +196,9 @@ export class JobRestic implements Restic {
     if (ids.length > 0) await this.#remove(ctx, repository, { words: ['forget', '--', ...ids] });
   }
 
-  /** The mark comes first, because a removal waits for all other backups, and the repository may refuse it. */
+  /**
+   * Marks the backup before removing it, because a removal waits for all running backups and may be refused.
+   */
   async disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean> {
     const hasWorked = (work: Promise<unknown>) =>
       work.then(
@@ -267,7 +268,7 @@ function backupCommand({ dataDirectory, files, identity, image }: BackupRequest)
   };
 }
 
-/** No volume can have the host of the mark as its name. */
+/** The marker's host `_incomplete` is not a valid volume name, so it cannot collide with a backup. */
 function markCommand(id: string): ResticCommand {
   const tags = [OWN_TAG, `${INCOMPLETE_TAG}${id}`].map((tag) => `--tag=${tag}`);
   return {

@@ -17,7 +17,7 @@ const SFTP_FORMS = [
   new RegExp(String.raw`^sftp://${USER}@(?<host>${HOST}|\[[0-9a-fA-F:]+\])(?::(?<port>\d{1,5}))?/.`),
   new RegExp(`^sftp:${USER}@(?<host>${HOST}):.`),
 ];
-/** Something stands between a colon and the `@` before the host. */
+/** Matches a URL that contains a login. */
 const WITH_PASSWORD = /^(?:s3|rest):.*@|^sftp:(?:\/\/)?[^/:@]*:[^/]*@/;
 
 /**

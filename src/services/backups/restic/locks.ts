@@ -1,9 +1,10 @@
 /**
  * Waits for the locks in a repository, and removes those of dead jobs.
  *
- * `restic unlock` removes a lock that is 30 minutes old, or that has its own host name and a process ID that does not exist. Each job
- * has a host name of its own, which tells the host that has started it. If that host says that the job has ended, `unlock` runs under
- * the job's host name. The age of a lock proves nothing, because a clock can be wrong.
+ * `restic unlock` removes a lock that is 30 minutes old, or that has its own host name and a process ID that
+ * does not exist. Each job has a unique host name, which identifies the host that started it. If that host
+ * says that the job has ended, `unlock` runs under the job's host name. The age of a lock proves nothing,
+ * because a clock can be wrong.
  */
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
@@ -29,7 +30,6 @@ interface Lock extends z.infer<typeof lockShape> {
   readonly seenAt: number;
 }
 
-/** What locks need from their host. */
 export interface LockDeps {
   readonly commands: Pick<ResticCommands, 'run' | 'read' | 'isRunning'>;
   readonly link: Pick<Link, 'hosts' | 'request' | 'serveRequest'>;
@@ -44,11 +44,14 @@ const ABANDONED_MS = 7 * MINUTE_MS;
 const EXPIRED_MS = 30 * MINUTE_MS;
 /** A lock of this age may expire before `unlock` reads it. */
 const NEARLY_EXPIRED_MS = 25 * MINUTE_MS;
-/** `unlock` has no process with a higher ID anyway. */
+/** Caps the process ID for `unlock`. Its job never has a process with a higher ID. */
 const MAX_PID = 500;
 const MAX_ANSWER_BYTES = 1 << 20;
 
-/** Returns how the host names of a node's jobs begin. Two clusters can share a repository, and have nodes with the same ID. */
+/**
+ * Returns the prefix of the host names of a node's jobs. It includes the cluster, because two clusters can
+ * share a repository and a node ID.
+ */
 export function lockOwnerOf(cluster: string, node: string): string {
   return `openebs-${createHash('sha256').update(`${cluster}/${node}`).digest('hex').slice(0, 16)}`;
 }
@@ -56,7 +59,7 @@ export function lockOwnerOf(cluster: string, node: string): string {
 /** Runs the commands that need a lock. */
 export class RepositoryLocks {
   readonly #deps: LockDeps;
-  /** The locks at the last look, by the URL of their repository and by their ID. */
+  /** The locks from the last listing, by repository URL and lock ID. */
   readonly #seen = new Map<string, ReadonlyMap<string, Lock>>();
 
   /** Tells other hosts about the jobs of this one until the signal aborts. */
@@ -97,7 +100,7 @@ export class RepositoryLocks {
       const isAbandoned = ageMs > EXPIRED_MS && performance.now() - lock.seenAt > ABANDONED_MS;
       const isRunning = await this.#askOwner(ctx, lock);
       if (isRunning === false || (isRunning === null && isAbandoned)) removable.push(lock);
-      // `unlock` would also remove this one.
+      // `unlock` would also remove this lock, although its job may still be running.
       else if (ageMs > NEARLY_EXPIRED_MS) return false;
     }
     for (const { hostname, pid } of removable) {

@@ -55,7 +55,6 @@ const snapshot = z.object({
 });
 const node = z.object({ path: z.string().startsWith(`${DATA_PATH}/`), type: z.string(), size: count });
 
-/** Returns the sizes of a backup. */
 export function sizesOf(
   summary: z.infer<typeof totals>,
 ): Pick<Backup, 'sizeBytes' | 'fileCount' | 'addedBytes'> {
@@ -78,7 +77,9 @@ export function parseBackups(text: string): Backup[] {
   return backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
 }
 
-/** `restic repair snapshots` gives its tag to a copy from which it has removed the damaged parts. */
+/**
+ * `restic repair snapshots` adds the tag `repaired` to a copy from which it has removed the damaged parts.
+ */
 function lacksFiles({ summary, tags }: z.infer<typeof snapshot>): boolean {
   const expected = tags.find((tag) => tag.startsWith(FILES_TAG))?.slice(FILES_TAG.length) ?? 0;
   return summary.total_files_processed < Number(expected) || tags.includes('repaired');

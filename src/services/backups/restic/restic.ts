@@ -57,7 +57,10 @@ export function hasProblem(reason: unknown, ...problems: RepositoryProblem[]): r
   return reason instanceof RepositoryError && problems.includes(reason.problem);
 }
 
-/** Runs work that reads a repository. That takes no lock, so the repository looks damaged if a prune repacks data at that moment. */
+/**
+ * Runs work that reads a repository, and retries once on damage. Reads take no lock, so a concurrent prune
+ * can make the repository appear damaged.
+ */
 export async function twiceIfDamaged(work: () => Promise<void>): Promise<void> {
   try {
     await work();
@@ -135,11 +138,10 @@ export interface CheckRequest {
   readonly readsData: boolean;
   /** Takes directories and indexes from the cache of this host. It still finds files that the repository has lost, or cut short. */
   readonly usesCache?: boolean;
-  /** Waits for all that write, and makes them wait. Otherwise the repository can look damaged while old backups are removed. */
+  /** Takes an exclusive lock. Without it, the repository can appear damaged while old backups are removed. */
   readonly locks: boolean;
 }
 
-/** Runs restic on this host. */
 export interface Restic {
   /** Lists the complete backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;

@@ -1,11 +1,13 @@
 /** Follows the retries that restic reports. By itself, it would retry each request for 15 minutes. */
 
-/** More than restic's longest pause and its limit for a connection together. After that, a retry belongs to another failure. */
+/**
+ * Longer than restic's longest pause plus its connection timeout. A retry after this gap starts a new series.
+ */
 const SERIES_GAP_MS = 150_000;
 
 /**
- * Decides when a command should give up. It only does so at a failure, never while a request is under way: on a slow line, one that
- * succeeds can take many minutes.
+ * Decides when a command should give up. It decides only when a request fails, never during one: on a slow
+ * connection, a successful request can take many minutes.
  */
 export class Retries {
   /** What restic has said about its last failed request. */
@@ -19,7 +21,10 @@ export class Retries {
     this.#limitMs = limitMs;
   }
 
-  /** Takes a line of standard error. Returns true if requests have failed for too long, or for a reason that stays. */
+  /**
+   * Takes a line of standard error. Returns true if requests have failed for too long, or with a permanent
+   * error.
+   */
   isHopelessAfter(line: string): boolean {
     if (line.includes('operation successful after')) this.#lastAt = -Infinity;
     if (!line.includes('returned error, retrying')) return false;

@@ -22,7 +22,6 @@ export interface RepositorySetup {
 const MAX_CONFIG_BYTES = 65_536;
 const MAX_HOST_KEYS = 10;
 
-/** Creates the setup of this host. */
 export function createSetup(commands: ResticCommands, jobs: Jobs): RepositorySetup {
   return {
     async identify(ctx, repository) {

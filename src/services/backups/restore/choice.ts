@@ -128,7 +128,10 @@ function isSameRun(one: Backup, other: Backup): boolean {
   return runOf(one) === runOf(other);
 }
 
-/** The backups of one run have the data of one moment, so a time never falls between them. */
+/**
+ * Returns the backups up to `atMs`. The backups of one run share one snapshot, so it includes all of them or
+ * none.
+ */
 function upTo(backups: readonly Backup[], atMs = Infinity, isNamed: (backup: Backup) => boolean): Backup[] {
   const begun = new Set(backups.filter(({ time }) => Date.parse(time) <= atMs).map(runOf));
   const found = backups.filter((backup) => begun.has(runOf(backup)) || isNamed(backup));
@@ -146,8 +149,12 @@ function byName(backups: readonly Backup[], type: Backup['type']): Map<string, B
 }
 
 /**
- * A later lineage may be the empty volume that `compose up` has created after a fire, so only the user can choose it. If the first
- * lineage also has the newest backup, somebody has restored it since. But the present volume may be another cluster's namesake.
+ * Returns the newest backup, or undefined if the user must choose because several volumes had this name:
+ * - The newest backup is not of the first lineage. It may be of an empty volume that `compose up` created
+ *   after a data loss.
+ * - The present volume belongs to another lineage that has backups. The newest backup may then be from
+ *   another cluster.
+ * - The newest backup may be of a test copy.
  */
 function newestUnlessAmbiguous(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
   const newest = newestOf(backups);
@@ -158,7 +165,7 @@ function newestUnlessAmbiguous(backups: readonly Backup[], present: Origin | und
   return isOfOtherSeries || mayBeOfTestCopy(newest, series, present) ? undefined : newest;
 }
 
-/** A restored volume has not replaced its original if that still exists, or has made backups since. */
+/** A restored volume may be only a test copy if its original still exists, or has made backups since. */
 function mayBeOfTestCopy(newest: Backup, series: readonly Backup[], present: Origin | undefined): boolean {
   const { lineage, source = lineage } = newest;
   if (source === lineage || source === present?.source) return false;
@@ -181,7 +188,10 @@ function newestOf(backups: readonly Backup[]): Backup | undefined {
   return series.toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0)).at(-1);
 }
 
-/** Names the volumes that `--at` leaves out. One that exists would mix today's data into its project. */
+/**
+ * Reports the volumes that have no backup before `--at`. If such a volume exists, its project would mix old
+ * and current data.
+ */
 function describeTooNew(
   stock: Stock,
   selection: Selection,
@@ -233,7 +243,10 @@ function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backu
   return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);
 }
 
-/** Such a backup has all files of its volume, and the newest data. But a dump among them may be old, or cut short. */
+/**
+ * A backup of a failed run has all files of its volume. But a database dump among them may be old or
+ * truncated.
+ */
 function describeFailedRuns(volumes: readonly Backup[], eligible: readonly Backup[]): string[] {
   return volumes
     .filter(({ isOfFailedRun }) => isOfFailedRun)

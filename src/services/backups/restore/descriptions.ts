@@ -31,12 +31,10 @@ const MAX_VOLUME_BYTES = 64 * 1024;
 /** A project has up to 2 MiB of files, in base64. */
 const MAX_PROJECT_BYTES = 4 * 2 ** 20;
 
-/** Reads the description of a volume. */
 export function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
   return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeDescriptionShape);
 }
 
-/** Reads the files of a project. */
 export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<ProjectBackup> {
   const name = parseProjectName(open.backup.name);
   const file = { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES };
@@ -76,7 +74,10 @@ export interface Destination {
   readonly node: string | undefined;
   readonly pool: string | undefined;
   readonly size?: string | undefined;
-  /** The options that come back. A backup chooses neither the host nor the origin of a volume. The creation checks the values. */
+  /**
+   * The names of the options to restore. They exclude the host and the origin, which a backup must not
+   * choose. Creating the volume validates the values.
+   */
   readonly knownOptions: readonly string[];
   /** The pools of the host that will store it. */
   readonly hasPool: (pool: string) => boolean;

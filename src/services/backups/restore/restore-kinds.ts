@@ -23,7 +23,6 @@ import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import { backupFields } from '../volume-fields.js';
 
-/** What these operations work with. */
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
   readonly restic: Pick<Restic, 'restore'>;
@@ -31,7 +30,6 @@ export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly reports: Pick<BackupReports, 'restored'>;
 }
 
-/** Checks a `RestoreSource`. */
 export const restoreSourceShape = z.object({
   repository: z.string(),
   backup: backupShape,
@@ -41,20 +39,21 @@ export const restoreSourceShape = z.object({
   neededBytes: z.number().optional(),
   /** The values of `backup` and `backup-verify` at the time of the backup. */
   schedules: z.record(z.string(), z.string()).optional(),
-  /** A host runs one job at a time for each value: `--all` must not start a hundred at once. */
+  /**
+   * A host runs the restores with the same queue one at a time, so that `--all` does not start all at once.
+   */
   queue: z.string(),
 });
 /** Says which files an operation restores. */
 export type RestoreSource = z.infer<typeof restoreSourceShape>;
 
-/** The parameters of an extraction. */
 export interface Extraction {
   readonly directory: string;
   readonly source: RestoreSource;
 }
 
 const MIB = 2 ** 20;
-/** This and the next two are about what a file system needs beyond the content of its files. */
+/** This and the next two constants estimate the overhead of a file system. */
 const BLOCK_BYTES = 4096;
 const FILE_SYSTEM_FACTOR = 1.15;
 const JOURNAL_BYTES = 128 * MIB;
@@ -108,7 +107,7 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
           twiceIfDamaged(() => download(ctx, deps, operation, operation.parameters.directory)),
       },
     ],
-    // The directory is the user's. What a damaged repository has still given may be all that is left of the data.
+    // Keeps the directory: the files recovered from a damaged repository may be the only remaining copy.
     undo: (ctx, operation) =>
       operation.remark(ctx, `${operation.parameters.directory} may have a part of the files`),
   };
@@ -154,8 +153,8 @@ async function explainNoRoom(
 }
 
 /**
- * Over existing files, restic makes no holes, and deletes only at its end, when the volume may be full. So a restore begins with an
- * empty volume, also when it is repeated.
+ * Empties the volume before each attempt. restic creates no holes in existing files, and deletes surplus
+ * files only at the end, when the volume may already be full.
  */
 async function empty(
   ctx: Ctx,
@@ -191,7 +190,10 @@ async function download(
   });
 }
 
-/** True if the volume becomes the one that was backed up. A lineage of another form would make its record unreadable. */
+/**
+ * True if the restored volume continues the series of the backup. An invalid lineage would make its record
+ * unreadable.
+ */
 function continuesSeries(volume: string, { backup, paths }: RestoreSource): boolean {
   return volume === backup.name && paths.length === 0 && VOLUME_ID.test(backup.lineage);
 }

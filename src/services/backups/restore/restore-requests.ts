@@ -4,7 +4,6 @@ import type { Ctx } from '../../../context.js';
 import type { Configuration } from '../../projects/manifest.js';
 import { type Backup, backupShape } from '../format.js';
 
-/** Checks a `RestoreRequest`. */
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
   /** Without a volume and a project, the user wants everything. */
@@ -28,10 +27,8 @@ export const restoreRequestShape = z.strictObject({
   /** Stops the containers that use the volume, and starts them again afterwards. */
   restart: z.boolean(),
 });
-/** What the user has asked for. */
 export type RestoreRequest = z.infer<typeof restoreRequestShape>;
 
-/** Checks a `PlannedRestore`. */
 export const plannedRestoreShape = z.strictObject({
   backup: backupShape,
   /** The name of a volume, or the path of a directory. */
@@ -44,7 +41,6 @@ export const plannedRestoreShape = z.strictObject({
 /** What will happen with one backup. */
 export type PlannedRestore = z.infer<typeof plannedRestoreShape>;
 
-/** What a restore will do. */
 export interface RestorePlan {
   /** Name of the repository. */
   readonly repository: string;
@@ -56,7 +52,6 @@ export interface RestorePlan {
   readonly problems: readonly string[];
 }
 
-/** Checks a `BeginRequest`. */
 export const beginRequestShape = z.strictObject({
   request: restoreRequestShape,
   planned: plannedRestoreShape,

@@ -45,7 +45,6 @@ import { knownDefault } from '../records.js';
 import { formattedOptionNames } from '../../../config/volume-options/options.js';
 import { summaryOf, backupFields } from '../volume-fields.js';
 
-/** What restores work with. */
 export interface RestoreDeps
   extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'extensions' | 'link'> {
   readonly operations: Operations;
@@ -62,9 +61,9 @@ interface Planning {
   readonly operations: readonly OperationRecord[];
 }
 
-/** What the repositories that a restore does not use mean for it. */
+/** The result of searching the other repositories for newer backups. */
 interface Elsewhere {
-  /** The `subjectOf` each backup that is newer there. */
+  /** The `subjectOf` each backup that is newer in another repository. */
   readonly newer: string[];
   readonly notes: string[];
   readonly problems: string[];
@@ -171,7 +170,10 @@ export class Restores implements RestoreRequests {
     return { operation: id, notes: [...notes, ...lost] };
   }
 
-  /** Says which settings of the former cluster this one lacks. It sets none of them: they would apply to other volumes, too. */
+  /**
+   * Reports the settings of the former cluster that this one lacks. It does not apply them, because they
+   * would affect other volumes too.
+   */
   async #noteLostSettings(
     ctx: Ctx,
     { action, backup, target }: PlannedRestore,
@@ -212,7 +214,10 @@ export class Restores implements RestoreRequests {
     return readProjectBackup(ctx, { restic, repository: await repositories.get(ctx, repository), backup });
   }
 
-  /** After a change of `backup-repo`, the former repository keeps stale backups for ever. */
+  /**
+   * Looks for newer backups elsewhere: after a change of `backup-repo`, the former repository has only stale
+   * ones.
+   */
   async #searchOtherRepositories(
     ctx: Ctx,
     request: RestoreRequest,
@@ -248,7 +253,7 @@ export class Restores implements RestoreRequests {
     return found;
   }
 
-  /** A volume that exists knows where its last backup is. */
+  /** Prefers the repository that has the last backup of an existing volume. */
   #repositoryOf({ volume }: RestoreRequest): string | undefined {
     const { records, repositories } = this.#deps;
     const record = volume === undefined ? null : records.readableVolume(volume);
@@ -356,7 +361,10 @@ export class Restores implements RestoreRequests {
     if (pathsOf(request).length === 0) await rejectIfTooSmall(ctx, open, volume);
   }
 
-  /** The creation would notice it, too, but only after other volumes of the project have been replaced. */
+  /**
+   * Checks early. Creating the volume would fail too, but only after other volumes of the project were
+   * replaced.
+   */
   async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreRequest): Promise<void> {
     const { records } = this.#deps;
     if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
@@ -371,7 +379,9 @@ export class Restores implements RestoreRequests {
     );
   }
 
-  /** Returns a function that tells whether the host has a pool. One that it cannot read at the moment counts. */
+  /**
+   * Returns a function that tells whether the host has a pool. A pool that is currently unmounted counts too.
+   */
   async #poolCheckOf(ctx: Ctx, host: string): Promise<(pool: string) => boolean> {
     const { defaults, pools, records } = this.#deps;
     const found = records.nodeRecords().find((one) => hasName(one, host));
@@ -381,7 +391,10 @@ export class Restores implements RestoreRequests {
   }
 }
 
-/** The size of a backup includes holes, and what its volume took includes deleted files. So the smaller one is nearer to the truth. */
+/**
+ * Estimates the needed space as the smaller of two upper bounds: the size of the backup includes holes, and
+ * the allocated size includes deleted files.
+ */
 function withDescription(source: RestoreSource, description: VolumeDescription | undefined): RestoreSource {
   if (description === undefined || source.paths.length > 0) return source;
   const { allocatedBytes } = description;
@@ -414,7 +427,7 @@ function leaveAlone(volume: VolumeRecord, backup: Backup): null {
   );
 }
 
-/** The size of a backup includes holes, so it alone proves nothing. */
+/** The size of a backup includes holes. So this rejects only if the original volume was larger too. */
 async function rejectIfTooSmall(
   ctx: Ctx,
   open: OpenBackup,

@@ -26,7 +26,10 @@ export interface BackupReports {
     repository: Pick<Repository, 'id' | 'name'>,
     drops: readonly Decline<Backup>[],
   ): Promise<void>;
-  /** Call it when a volume has the files of a backup of its own lineage. It then counts as its last one, unless it has a newer one. */
+  /**
+   * Call it after restoring a backup of the volume's own lineage. That backup becomes its last one, unless it
+   * has a newer one.
+   */
   restored(ctx: Ctx, restored: RestoredVolume): Promise<void>;
 }
 
@@ -42,7 +45,6 @@ export interface VolumeBackup {
   readonly backup: KnownBackup;
 }
 
-/** A run that has failed. */
 export interface FailedRun {
   /** What users call its object: the name of a volume or of a project. */
   readonly subject: string;

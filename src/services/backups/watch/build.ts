@@ -7,14 +7,12 @@ import { Reports, type ReportsDeps } from './reports.js';
 import { VerificationSchedules } from './verification-schedules.js';
 import { type VerificationDeps, Verifications } from './verification.js';
 
-/** What these parts need from the rest of the plugin. */
 export interface WatchParts extends Omit<VerificationDeps, 'reports'>, Pick<ReportsDeps, 'events'> {
   readonly restic: Restic;
   readonly notifications: Notifications;
   readonly operations: Operations;
 }
 
-/** What the rest of the plugin gets. */
 export interface BackupWatch {
   readonly reports: Reports;
   readonly integrity: Integrity;
@@ -22,7 +20,6 @@ export interface BackupWatch {
   readonly schedules: VerificationSchedules;
 }
 
-/** Builds the parts. */
 export function buildBackupWatch(parts: WatchParts): BackupWatch {
   const { events, node, notifications, operations, populator, records, repositories, restic, pools } = parts;
   const reports = new Reports({ records, notifications, events });

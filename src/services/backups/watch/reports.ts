@@ -12,19 +12,20 @@ import type { Notifications } from '../../../cluster/notifications/notifications
 import type { CachedRecords } from '../records.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
 
-/** Where the reports go. */
 export interface ReportsDeps {
   readonly records: CachedRecords & Pick<VolumeRecords, 'change' | 'volumes'>;
   readonly notifications: Pick<Notifications, 'send'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
-/** Each host keeps the records of all volumes in memory, and restic can print pages of errors. */
+/**
+ * Limits the size of a record: each host keeps all volume records in memory, and restic's errors can be very
+ * long.
+ */
 const MAX_REASON_LENGTH = 1000;
 /** For the same reason, a record names only this many of the oldest drops, and the newest one. */
 const MOST_OLD_DROPS = 4;
 
-/** Reports the runs of this host. */
 export class Reports implements BackupReports {
   readonly #deps: ReportsDeps;
 
@@ -85,7 +86,7 @@ export class Reports implements BackupReports {
     const drops = found
       .filter((drop, index) => index < MOST_OLD_DROPS || drop === found.at(-1))
       .map((drop) => sizeDropOf(drop, repository));
-    // The record comes last: after a crash, a second message is better than none.
+    // Notifies before writing the record, so that a crash duplicates the notification instead of losing it.
     for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
       this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });
       const remedy = '"docker openebs status" says how to restore or release it';

@@ -17,7 +17,6 @@ import type { Verifications } from './verification.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 
-/** What the schedules work with. */
 export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly verifications: Verifications;
   readonly operations: Operations;
@@ -48,7 +47,7 @@ export class VerificationSchedules implements Schedule {
     const { verifiedAt, verifyFailure } = summaryOf(volume);
     if (period === null || (!verifyFailure && isInCurrent(period, verifiedAt))) return null;
     return {
-      // One that has failed or was canceled does not wait for the next week or month.
+      // A failed or canceled verification is repeated the next day, not the next week or month.
       period: period === 'hourly' ? period : 'daily',
       settings: JSON.stringify([volume.id, period, repository]),
       run: (ctx) => this.#run(ctx, volume),
@@ -81,7 +80,10 @@ export class VerificationSchedules implements Schedule {
   }
 }
 
-/** The queue of this schedule does not know of a verification that a user or an earlier process has begun. */
+/**
+ * Detects a recent failure of a verification that a user or an earlier process started. The schedule's
+ * backoff does not cover those.
+ */
 function hasJustFailed(volume: VolumeRecord): boolean {
   const ageMs = Date.now() - Date.parse(summaryOf(volume).verifyFailure?.at ?? '');
   return ageMs >= 0 && ageMs < SCHEDULE_BACKOFF.minMs;

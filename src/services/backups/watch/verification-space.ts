@@ -19,8 +19,8 @@ const WATCH_MS = 250;
 const REMEDY = 'Make room, or use another place: "docker openebs backup verify" takes --pool and --node';
 
 /**
- * Runs `work`, which may take half of what the pool has beyond its reserve. Aborts it when less than the other half is left, whoever
- * has taken the space: the estimate may be too low, and containers write meanwhile.
+ * Runs `work`, which may use half of the pool's free space above the reserve. Aborts it if less than the
+ * other half is left, whoever used the space: the estimate may be too low, and containers keep writing.
  * @throws `no_space`
  */
 export async function withinHalfOfPool(

@@ -40,7 +40,6 @@ import { withinHalfOfPool } from './verification-space.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 
-/** What verifications work with. */
 export interface VerificationDeps {
   /** This host. */
   readonly node: string;
@@ -53,7 +52,6 @@ export interface VerificationDeps {
   readonly reports: Pick<Reports, 'verified' | 'verificationFailed'>;
 }
 
-/** Asks for a verification. */
 export interface VerificationRequest {
   /** The name of the volume. */
   readonly volume: string;
@@ -65,14 +63,13 @@ export interface VerificationRequest {
   readonly readsAll: boolean;
 }
 
-/** The name of the kind of operation. */
 export const VERIFICATION = 'verification';
 
 const MAX_DESCRIPTION_BYTES = 2 ** 20;
 /** The options that decide whether the files fit into the volume. The others would take space, or start schedules. */
 const KEPT_OPTIONS = ['size', 'fs', 'mkfs', 'mount'];
 const TEMPORARY_OPTIONS = { provision: 'thin', backup: 'none', snapshots: 'none' };
-/** The choice of the host does not know the size of the backup yet. */
+/** Placeholder options for choosing the host, which happens before the size of the backup is known. */
 const NOMINAL_OPTIONS = { size: '16M', fs: 'ext4', provision: 'thin' };
 /** What a file takes beyond its size, roughly. */
 const BLOCK_BYTES = 4096;
@@ -93,10 +90,9 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Verification = RunningOperation<Parameters, Checkpoint>;
 
-/** For all that deletes the temporary volume. */
+/** The retry policy of each step that deletes the temporary volume. */
 const RETRY = { on: mayAbandonLater };
 
-/** Begins and runs verifications. */
 export class Verifications {
   readonly #deps: VerificationDeps;
 
@@ -146,7 +142,10 @@ export class Verifications {
     return operations.begin(ctx, this.kind, { subject: name, volumes: [], node, parameters });
   }
 
-  /** Rejects a pool that does not exist and a host that is unavailable or drained, before anything counts as a failure. */
+  /**
+   * Rejects a missing pool, or an unavailable or drained host, before the operation starts and records a
+   * failure.
+   */
   #chooseHost(ctx: Ctx, volume: VolumeRecord, wanted: string | undefined, pool: string): Promise<string> {
     const node = wanted ?? storingNode(volume) ?? this.#deps.node;
     const options = { ...NOMINAL_OPTIONS, node, pool };
@@ -181,7 +180,8 @@ export class Verifications {
     const { populator, node, records, repositories, restic, pools } = this.#deps;
     const { pool, volume: key } = verification.parameters;
     const population = populationOf(verification);
-    // What an earlier attempt has restored may be of another backup, and would not be read from the repository again.
+    // Deletes the files of an earlier attempt. They may be from another backup, and restic would not download
+    // them again.
     await populator.abandon(ctx, population);
     const volume = await records.fetchRecord(ctx, key.name);
     if (volume?.id !== key.id) throw new AppError('not_found', `volume ${key.name} was removed meanwhile`);
@@ -207,7 +207,7 @@ export class Verifications {
     await verification.saveCheckpoint(ctx, { verified: { id, time, sizeBytes } });
   }
 
-  /** Takes them from the backup, as a restore does. */
+  /** Reads the volume's options from the backup, as a restore does. */
   async #readOptions(ctx: Ctx, repository: Repository, { id }: Backup): Promise<Record<string, string>> {
     const request = { id, path: VOLUME_FILE, maxBytes: MAX_DESCRIPTION_BYTES };
     const text = await this.#deps.restic.readFile(ctx, repository, request);
@@ -221,7 +221,7 @@ export class Verifications {
     return Object.fromEntries(Object.entries(data.options).filter(([name]) => isKept(name)));
   }
 
-  /** The size of a backup includes the holes of its files, so the volume itself may say more exactly what they take. */
+  /** The size of a backup includes holes, so the allocated size of the volume may be the better estimate. */
   async #estimateBytes(volume: VolumeRecord, { sizeBytes, fileCount }: Backup): Promise<number> {
     const { node, pools } = this.#deps;
     const replica = replicaOf(volume);
@@ -263,7 +263,8 @@ function populationOf({ id }: Verification): Population {
 }
 
 /**
- * Returns the backup that users see as the last one. If that is gone, an older one must not pass for it.
+ * Returns the backup that users see as the last one. If it is missing, an older backup must not be verified
+ * instead.
  * @throws `not_found`
  */
 function lastBackupOf(volume: VolumeRecord, repository: Repository, all: readonly Backup[]): Backup {

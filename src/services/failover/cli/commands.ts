@@ -1,4 +1,3 @@
-/** Declares the command that shows standbys. */
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { ABOUT_SNAPSHOT_LIST, projectName } from '../../projects/cli/commands.js';
 

@@ -5,7 +5,7 @@ import type { FailoverView } from '../view.js';
 type Row = readonly string[];
 
 const NOT_ASKED = 'none: needs the label openebs.failover=true';
-/** In place of the figures that only the host of a project has. */
+/** Empty cells for the numbers that only the project's host knows. */
 const NO_FIGURES = ['', '', ''];
 
 /**

@@ -1,4 +1,7 @@
-/** Follows a user who has started the project of an unavailable host by hand on this one. */
+/**
+ * Updates the failover record after a user has manually started the project of an unavailable host on this
+ * host.
+ */
 import type { Ctx } from '../../../context.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
@@ -22,7 +25,7 @@ export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presenc
   });
 }
 
-/** A name proves nothing. It is the same project only if it has got a volume of that one. */
+/** The same name is not enough. It is the same project only if this host has attached one of its volumes. */
 function isReplaced(
   { liveness, node, records }: FailoverDeps,
   record: FailoverRecord,

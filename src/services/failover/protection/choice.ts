@@ -1,4 +1,4 @@
-/** Chooses the standby of a project, and supplies it. */
+/** Chooses the standby of a project, and sends it the bundle and the images. */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { anywhere } from '../../../lib/placement.js';
@@ -15,13 +15,16 @@ export interface Search {
   readonly record: FailoverRecord;
   readonly assessment: Assessment;
   readonly last: Delivered | null;
-  /** Returns the memory of the other projects of this host that have that standby. */
+  /** Returns the memory needed by the other projects of this host that have the same standby. */
   readonly promisedBytes: (node: string) => number;
   /** Node -> the last copy that its engine has refused. The search adds to it. */
   readonly failedCopies: Map<string, FailedCopy>;
 }
 
-/** A copy that would fail again, for example on a full disk, after it has sent gigabytes. */
+/**
+ * An image copy that failed, for example on a full disk. It is not retried at once, because it may send
+ * gigabytes.
+ */
 export interface FailedCopy {
   readonly reason: string;
   readonly untilMs: number;
@@ -72,7 +75,7 @@ export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Sear
       return { cover, delivered: result };
     }
     problems.push(...result.reasons);
-    // If it returns after this host is lost, it is better than none.
+    // Keeps an unreachable standby: it may return after this host is lost, and still has its bundle.
     keepsStandby ||= result.isInconclusive && candidate.host === record.standby && record.version !== null;
   }
   if (problems.length === 0)

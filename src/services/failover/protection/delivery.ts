@@ -18,7 +18,7 @@ import { bundleRoute, type Verdict } from './routes.js';
 /** A bundle that a standby has confirmed. */
 export interface Delivered {
   readonly version: string;
-  /** Of its content. It stays in memory, because it would help to guess passwords. */
+  /** The hash of its content. It is never stored, because it would help to guess passwords. */
   readonly digest: string;
 }
 
@@ -31,8 +31,8 @@ export interface Recipient {
 }
 
 /**
- * Resolves when the standby has all that it needs. It also replaces images that somebody has pruned there.
- * @throws `unavailable` if that host is; `conflict` if its engine refuses an image
+ * Sends the standby everything that it needs. It also replaces images that were pruned there.
+ * @throws `unavailable` if that host is down; `conflict` if its engine refuses an image
  */
 export async function deliver(
   ctx: Ctx,

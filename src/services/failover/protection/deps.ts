@@ -1,10 +1,8 @@
-/** What the protection of projects needs from the rest of the plugin. */
 import type { Ctx } from '../../../context.js';
 import type { Link } from '../../../cluster/link/link.js';
 import type { Scheduling } from '../../../volumes/scheduling.js';
 import type { FailoverDeps } from '../deps.js';
 
-/** The parts that all files of this folder use. */
 export interface ProtectionDeps extends FailoverDeps {
   readonly link: Link;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;

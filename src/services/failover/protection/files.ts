@@ -33,7 +33,7 @@ export interface ComposeFiles {
   readonly copied: ReadonlyMap<string, SavedContainer['copiedFiles']>;
 }
 
-/** Each host has its own version of these, and nobody must make them equal. */
+/** Each host has its own version of these files. They are neither copied nor compared. */
 const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
 /** Disks, and local volumes. Another host can have the same path, with the data of something else. */
 const HOST_DATA =

@@ -18,8 +18,8 @@ import type { Needs, NetworkNeed, PathNeed } from './routes.js';
 const GIB = 2 ** 30;
 
 /**
- * Returns why this host cannot be the standby. Each text follows "host NAME ".
- * @throws `unavailable` if its disk fails, which may pass
+ * Returns why this host cannot be the standby. Each text completes a message that starts with "host NAME ".
+ * @throws `unavailable` if its disk fails, which may be temporary
  */
 export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
   const { name } = needs;
@@ -45,7 +45,8 @@ async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes 
   for (const name of containers)
     if (await deps.engine.inspect(ctx, 'containers', name))
       obstacles.push(`has a container with the name ${name}: rename or remove it`);
-  // An inspection would make the engine remember an openebs volume without its labels.
+  // Lists the volumes, because inspecting an openebs volume would register it in the engine without its
+  // labels.
   const local = volumes.length === 0 ? [] : await deps.engine.list(ctx, 'volumes', { driver: ['local'] });
   for (const { Name, Options } of local)
     if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
@@ -144,7 +145,7 @@ function contains(subnet: string, inner: string): boolean {
   return list.check(address, familyOf(address));
 }
 
-/** What this host has at the path must be what the project expects, or an older version of that. */
+/** This host must have the expected content at the path, or an older version that the project left here. */
 async function pathObstacles(
   ctx: Ctx,
   deps: ProtectionDeps,
@@ -170,7 +171,7 @@ async function isContentUsable(
   { path, digest, names }: PathNeed,
 ): Promise<boolean> {
   const archive = await deps.hosts.pack(ctx, path);
-  // Of a large one, the plugin only knows that it is large on both hosts.
+  // Large paths are not compared. It is enough that the path is large on both hosts.
   if (archive === null || digest === null) return archive === null && digest === null;
   if ((await digestOf(archive)) === digest) return true;
   const isInUse = (await deps.engine.mountedPaths(ctx)).some((one) => `${one}/`.startsWith(`${path}/`));

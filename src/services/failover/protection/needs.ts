@@ -1,4 +1,6 @@
-/** Finds out what a project of this host needs of a standby, and what keeps it from running on any other host. */
+/**
+ * Determines what a local project requires of a standby, and what prevents it from running on any other host.
+ */
 import type { Ctx } from '../../../context.js';
 import {
   containersOf,
@@ -49,7 +51,7 @@ export function standbyTagOf({ id }: SavedImage): string {
   return `${STANDBY_IMAGES}:${id.replace('sha256:', '').slice(0, 12)}`;
 }
 
-/** Looks only at this host and at the records. */
+/** Reads only this host and the records; it calls no other host. */
 export async function assess(
   ctx: Ctx,
   deps: ProtectionDeps,
@@ -99,7 +101,7 @@ async function imagesOf(
   return images;
 }
 
-/** Returns the problems that need no call to find. */
+/** Returns the problems that can be found from memory. */
 function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
   const { containers, labelProblems, volumes } = observed;
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
@@ -129,14 +131,16 @@ function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: Saved
   const record = deps.records.volume(name);
   if (record && storingNode(record) === deps.node)
     return `the data of volume ${name} is only on its own host: move it to a Ceph pool or to another host with "docker openebs volume move --restart"`;
-  // They could get different standbys, and only one host at a time can use a volume.
+  // Two projects that share a volume could get different standbys, but only one host at a time can use it.
   const other = deps.failovers
     .all()
     .find((one) => one.name !== observed.name && one.running.length > 0 && one.volumes.includes(name));
   return other ? `${titleOf(other.name)} also uses volume ${name}: put both into one Compose project` : null;
 }
 
-/** A host that is only cut off would go on writing. */
+/**
+ * A network share cannot be fenced: a host that is only cut off from the cluster would keep writing to it.
+ */
 function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): string | null {
   const mounts = members.flatMap(({ Mounts }) => Mounts);
   const isWritten = mounts.some(({ Name, RW }) => Name === name && RW);
@@ -145,7 +149,10 @@ function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): str
     : null;
 }
 
-/** Tells volumes of Docker's own driver apart. It leaves out the option `o`, which can have a password. */
+/**
+ * Identifies the source of a volume of Docker's `local` driver. It omits the option `o`, which can contain a
+ * password.
+ */
 export function originOf(options: VolumeSpec['DriverOpts']): string {
   const { device = '', type = '' } = options ?? {};
   return `${type} ${device}`;
@@ -189,7 +196,7 @@ export function subnetsOf({ IPAM }: NetworkSpec): string[] {
   return (IPAM?.Config ?? []).map(({ Subnet }) => Subnet ?? '');
 }
 
-/** A limit says little about what a container needs, so this counts what it uses or has reserved. */
+/** Counts the used or reserved memory. A container's limit says little about what it needs. */
 async function memoryOf(ctx: Ctx, { engine }: ProtectionDeps, { containers }: Observed): Promise<number> {
   let bytes = 0;
   for (const { id, spec } of containers.filter(({ wasRunning }) => wasRunning)) {

@@ -71,8 +71,9 @@ async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Cont
 }
 
 /**
- * True while an operation, such as a backup, may have stopped containers of the project in order to start them again. Not during a
- * move or a rollback of the project: these replace the containers, so the standby has the wrong ones.
+ * True while an operation, such as a backup, may have stopped the project's containers temporarily. False
+ * during a move or a rollback of the project: these replace the containers, so the standby's bundle is
+ * outdated.
  */
 export async function isInterrupted(
   ctx: Ctx,

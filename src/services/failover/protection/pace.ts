@@ -1,4 +1,4 @@
-/** The times of all work queues that prepare for a failover. */
+/** The timing of all work queues that prepare for a failover. */
 export const QUEUE_PACE = {
   /** Compose causes many events in a row. */
   debounceMs: 250,

@@ -1,13 +1,16 @@
 /**
- * Keeps the projects of this host ready for a failover. Each is in two work queues, so that a long copy of an image does not delay
- * the record of a stop: one records what runs, the other chooses and supplies the standby.
+ * Keeps the projects of this host ready for a failover. Each is in two work queues, so that a long copy of an
+ * image does not delay the record of a stop: one records what runs, the other chooses the standby and sends
+ * it the bundle.
  *
  * INVARIANTS
  * - A record names a version only after the standby has that bundle and its images.
- * - A dead disk ends containers, and hides files and images. So what this host observes counts only if its disks work afterwards. The
- *   exception is a new container, whose data the older bundle may not understand.
+ * - A failed disk kills containers, and makes files and images appear missing. So an observation is recorded
+ *   only if the disks work afterwards. A new container is always recorded, because the older bundle may be
+ *   incompatible with the data that it writes.
  * - Only the chosen standby gets the bundle.
- * - While a record has `takeover`, it belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
+ * - While a record has the field `takeover`, only the takeover writes it, unless its host is lost and a user
+ *   has started the project elsewhere.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
@@ -49,7 +52,7 @@ const UNPROTECTED_MS = 15_000;
 const INTERRUPTED_MS = 10_000;
 /** This check reads only memory. */
 const SURROUNDINGS_MS = 1000;
-/** `kill` is how users tell a container that its files have changed. */
+/** `kill` is included because users send a signal to make a container reload its changed files. */
 const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
 
 /** What this process remembers about a project of this host. */
@@ -61,7 +64,10 @@ interface Project {
   failedCopies?: Map<string, FailedCopy>;
 }
 
-/** Protects the projects of this host, and stands by for others, until the signal aborts. A host without any has no timer. */
+/**
+ * Protects the projects of this host, and acts as a standby for other hosts, until the signal aborts. Without
+ * such projects, no timer runs.
+ */
 export class Protection {
   readonly #ctx: Ctx;
   readonly #deps: ProtectionDeps;
@@ -89,7 +95,7 @@ export class Protection {
     });
   }
 
-  /** Looks at a project again soon. */
+  /** Queues a new check of the project. */
   check(name: string): void {
     if (failoverName.safeParse(name).success) this.#recordings.add(name);
   }
@@ -131,7 +137,8 @@ export class Protection {
   async #record(name: string): Promise<number | null> {
     const [ctx, deps] = [this.#ctx, this.#deps];
     if (!deps.isSettled(name)) return SURROUNDINGS_MS;
-    // A takeover that ends during the observation has started containers that the observation lacks.
+    // Reads the record first: if a takeover ends during the observation, the observation may miss its
+    // containers.
     const before = deps.failovers.get(name);
     const observed = await observe(ctx, deps, name);
     const presence = observed && (await presenceNow(ctx, deps, observed, before));
@@ -153,7 +160,7 @@ export class Protection {
     const change = (record: FailoverRecord | null) =>
       before?.takeover || !isSettled(name) ? record : withPresence(record, presence, writer);
     const record = await failovers.change(this.#ctx, name, change, {
-      // The cache of a host that was cut off does not show yet that it has lost the project.
+      // Checks the eviction in the transaction: the cache of a host that was cut off may not have it yet.
       if: [{ key: failoverKeys.projectEviction(node, name), absent: true }],
       then: [],
     });
@@ -197,7 +204,8 @@ export class Protection {
   async #findCover(project: Project, record: FailoverRecord): Promise<Cover> {
     const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
     const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
-    // Files that are edited later do not describe these containers.
+    // Reads the Compose files only when the containers change. Later edits do not describe the running
+    // containers.
     if (project.compose?.containers !== containers) {
       project.compose = { containers, files: await readComposeFiles(ctx, deps, observed) };
       project.failedCopies?.clear();
@@ -254,7 +262,7 @@ async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<str
   return Object.fromEntries(await Promise.all(digests));
 }
 
-/** Asks for the operations only if a container has stopped. */
+/** Reads the running operations only if a container has stopped. */
 async function presenceNow(
   ctx: Ctx,
   deps: ProtectionDeps,
@@ -267,7 +275,10 @@ async function presenceNow(
   return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
 }
 
-/** @param takeover of this host */
+/**
+ * Returns the time until the next check of the project.
+ * @param takeover only if this host is taking the project over
+ */
 function pauseAfter(takeover: FailoverRecord['takeover'], presence: Presence | null): number | null {
   if (takeover) return takeover.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
   return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
@@ -277,7 +288,10 @@ function isProtectable(record: FailoverRecord | null, node: string): boolean {
   return record?.node === node && !record.takeover && record.running.length > 0;
 }
 
-/** Returns the names of the records to which a container may belong: its label of Compose can come from its image. */
+/**
+ * Returns the names of both records to which a container may belong. It may be a single container even with a
+ * Compose label, which it can inherit from its image.
+ */
 function namesOf(project: unknown, names: readonly unknown[]): string[] {
   const singles = names.map(asText).filter((name) => name !== '');
   return [asText(project), ...singles.map((name) => SINGLE_CONTAINER + name.replace(/^\//, ''))];

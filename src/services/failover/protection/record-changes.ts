@@ -1,15 +1,15 @@
-/** Decides how the host of a project changes its record. The functions here only compute. */
+/** Pure functions that compute how the host of a project changes its failover record. */
 import { isDeepStrictEqual } from 'node:util';
 import { ownVolumeNames } from '../../projects/manifest.js';
 import type { FailoverRecord } from '../failover-record.js';
 import type { Observed } from './observation.js';
 
-/** What a host has of a project. */
+/** The containers and volumes that a project has on one host. */
 export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes'> {
   /** The IDs of its containers. */
   readonly containers: readonly string[];
   readonly unstarted: readonly string[];
-  /** True if containers that have stopped should still run. */
+  /** True if an operation has stopped containers temporarily, so they still count as running. */
   readonly isInterrupted: boolean;
 }
 
@@ -60,7 +60,10 @@ export function begun(presence: Presence, node: string, number: number): Failove
   return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
 }
 
-/** A stopped project yields its name, as the old containers of a move must. */
+/**
+ * True if another host may take over the record. A stopped project gives up its name, which the move of a
+ * project relies on.
+ */
 function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }: Writer): boolean {
   return running.length === 0 || (version === null && !isOfCluster(node));
 }
@@ -69,7 +72,8 @@ function updated(record: FailoverRecord, now: Presence): FailoverRecord {
   const { containers, isInterrupted, unstarted, volumes } = now;
   const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
   const running = [...new Set([...now.running, ...waiting])].toSorted();
-  // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the bundle.
+  // New containers invalidate the bundle: the old ones may be incompatible with the data, or use other
+  // volumes. Containers that a takeover created match the bundle.
   const isOutdated = record.observed?.node === record.node && !describes(record, now);
   const version = isOutdated ? null : record.version;
   const problems = running.length === 0 ? [] : record.problems;

@@ -11,7 +11,7 @@ const pathNeed = z.object({
   kind: z.enum(['directory', 'file', 'missing', 'unknown']),
   /** Of its content. Null: the bundle has no copy, so the standby needs its own. */
   digest: z.string().nullable(),
-  /** True if that is because of its size. */
+  /** True if the bundle has no copy because the path is too large. */
   isLarge: z.boolean(),
   /** The files in its copy. */
   names: texts,
@@ -53,11 +53,13 @@ const needsShape = z.object({
   /** Of all projects that would fail over together with this one. */
   memoryBytes: z.number(),
 });
-/** What a project needs of a host. Each candidate gets it, so it has nothing of the configuration of the containers. */
+/**
+ * What a project requires of a host. Every candidate receives it, so it contains no container configuration.
+ */
 export type Needs = z.infer<typeof needsShape>;
 
 const verdictShape = z.object({
-  /** Why the host cannot be the standby. Each follows "host NAME ". */
+  /** Why the host cannot be the standby. Each completes a message that starts with "host NAME ". */
   obstacles: texts,
   /** True if the only obstacle is a Ceph that does not answer, which may be the same for all hosts. */
   isInconclusive: z.boolean(),

@@ -16,9 +16,9 @@ import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
 import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
 
-/** The sender names a bundle in the record within this time, or sends another one. */
+/** How long a new bundle is kept before a record must name it. */
 const UNNAMED_BUNDLE_MS = 120_000;
-/** The images arrive between the check and the bundle. */
+/** How long announced images are kept without a bundle. They arrive between the check and the bundle. */
 const UNNAMED_IMAGES_MS = 3_600_000;
 const TIDY_MS = 60_000;
 
@@ -32,7 +32,7 @@ interface Expected {
 export class Standby {
   readonly #deps: ProtectionDeps;
   #tidying: WorkQueue | null = null;
-  /** Two checks at once would find each other's test of a port. */
+  /** Checks run one at a time, because two would conflict when they test the same port. */
   readonly #locks = new KeyedMutex();
   /** Version -> until when its bundle stays, although no record has named it yet. */
   readonly #unnamed = new Map<string, number>();
@@ -125,7 +125,10 @@ export class Standby {
     return needed.size > 0 ? TIDY_MS : null;
   }
 
-  /** Returns the tags of a bundle. If it could not start, the record loses its version, so that its host sends all again at once. */
+  /**
+   * Returns the tags of a bundle. If the bundle or an image is missing, clears the record's version, so that
+   * the project's host sends everything again.
+   */
   async #verify(ctx: Ctx, key: BundleKey): Promise<readonly string[]> {
     const { engine, failovers, node, bundles } = this.#deps;
     const received = await bundles.find(key);
@@ -153,7 +156,7 @@ export class Standby {
     const { failovers, node } = this.#deps;
     const isNamedBy = (record: FailoverRecord | null) =>
       record?.version === version && (record.takeover ? record.node : record.standby) === node;
-    // The cache can be behind, so only shared state can condemn a bundle.
+    // The cache may be stale, so a bundle is deleted only after reading shared state.
     const record = isNamedBy(failovers.get(name)) ? failovers.get(name) : await failovers.fetch(ctx, name);
     if (record && !isNamedBy(record) && (this.#unnamed.get(version) ?? 0) > performance.now()) return true;
     this.#unnamed.delete(version);

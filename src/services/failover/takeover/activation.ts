@@ -1,4 +1,7 @@
-/** Starts the projects that this host has taken over. Each try observes what is left to do, so it survives a crash. */
+/**
+ * Starts the projects that this host has taken over. Each attempt checks what is left to do, so it can resume
+ * after a crash.
+ */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -11,13 +14,13 @@ import type { TakeoverDeps } from './deps.js';
 import { containersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
 
-/** Only failures of the project itself count. It waits without a limit for its volumes, for etcd and for the engine. */
+/** Counts only failures of the project itself. Waiting for its volumes, etcd or the engine has no limit. */
 export const MOST_TRIES = 5;
 /** Keeps the record small. */
 const MOST_CHARACTERS = 400;
 const TAKEN_BY_USER = { takeover: undefined, version: null };
 
-/** The failed tries of one failover. They are in memory, so that a restart of the plugin tries again. */
+/** The failed attempts of one failover. They are kept only in memory, so a restart of the plugin retries. */
 interface Failures {
   readonly number: number;
   readonly tries: number;
@@ -27,7 +30,6 @@ interface Failures {
   readonly containers: string;
 }
 
-/** Creates and starts projects, and ends their takeovers. */
 export class Activation {
   readonly #deps: TakeoverDeps;
   readonly #failures = new Map<string, Failures>();
@@ -37,7 +39,8 @@ export class Activation {
   }
 
   /**
-   * Makes one try. After the last one, it only checks whether a user has taken charge.
+   * Makes one attempt to start the project. After the last attempt, it only checks whether a user has
+   * intervened.
    * @throws why the project does not run, after it has written that into the record
    */
   async advance(ctx: Ctx, name: string): Promise<void> {
@@ -81,7 +84,7 @@ export class Activation {
     return unpackReceived(ctx, deps, record);
   }
 
-  /** The plugin would take a container of another project for one that an earlier try has created. */
+  /** Otherwise a container of another project would be mistaken for one that an earlier attempt created. */
   async #rejectForeignContainers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
     const { engine, bundles } = this.#deps;
     const { bundle } = await bundles.get({ name, version: version ?? '' });
@@ -131,7 +134,10 @@ export class Activation {
   }
 }
 
-/** The old host stays the standby until this host has supplied another one, which can take minutes. It still has its containers. */
+/**
+ * The old host still has its containers, so it is the standby until this host has prepared a new one. That
+ * can take minutes.
+ */
 function activated({ takeover }: FailoverRecord): Partial<FailoverRecord> {
   const problems = ['it has just failed over, and its host is looking for a new standby'];
   return { takeover: undefined, standby: takeover?.from ?? null, problems };

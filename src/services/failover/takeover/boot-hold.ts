@@ -1,11 +1,13 @@
 /**
- * Keeps a starting engine from starting the containers of protected projects, which may run on another host by now.
+ * Keeps a starting engine from starting the containers of protected projects, which may run on another host
+ * by now.
  *
- * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers that it has started before.
- * So the plugin clears that flag in the engine's files before it listens. The engine sets it again at the next start of the container,
- * and the restart policy stays as it is. This file imports no package, because the engine does not wait long.
+ * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers
+ * that it has started before. So the plugin clears that flag in the engine's files before it listens. The
+ * engine sets it again at the next start of the container, and the restart policy stays as it is. This file
+ * imports no package, because the engine does not wait long.
  *
- * These files are private to Docker. The plugin changes and believes only those whose format it knows.
+ * These files are private to Docker. The plugin reads and changes only those whose format it knows.
  */
 import { type FileHandle, mkdir, open, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -21,7 +23,7 @@ import { few } from '../../../lib/text.js';
 export interface HoldList {
   /** Docker's data directory on the host. */
   readonly dataRoot: string;
-  /** The run of the engine in which no container is held any more (docker/engine-run.ts). */
+  /** The engine run in which all held containers have been released (docker/engine-run.ts). */
   readonly engineRun: string;
   /** The names of their records. */
   readonly projects: readonly string[];
@@ -161,7 +163,7 @@ function readList(file: string): Promise<HoldList | null> {
   return readJsonFile(file, listShape, `${FILE} is damaged: the plugin replaces it`);
 }
 
-/** An image may have set the label. That only delays the start of its container. */
+/** The label may come from an image. That is harmless: it only delays the start of the container. */
 function belongsTo(config: JsonObject, project: string): boolean {
   return [labelsOf(config)[PROJECT_LABEL], asText(config['Name']).replace('/', SINGLE_CONTAINER)].includes(
     project,

@@ -2,9 +2,11 @@
  * Decides that a project belongs to this host from now on.
  *
  * INVARIANTS
- * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a pause. So nothing fails over
- *   while etcd has no majority, and a host that has written its heartbeat and then reads the record knows whether it has the project.
- * - No project moves back, except to a host whose successor cannot start it, or was lost before it had a new standby.
+ * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a
+ *   pause. So nothing fails over while etcd has no majority, and a host that has written its heartbeat and
+ *   then reads the record knows whether it has the project.
+ * - A project returns to its old host only if the new host cannot start it, or is lost before it has another
+ *   standby.
  */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -41,14 +43,14 @@ export function successorOf({ takeover, running, standby, version }: FailoverRec
   return version === null || running.length === 0 ? null : (takeover?.from ?? standby);
 }
 
-/** Without its volumes, the project cannot run on the standby either. Its host may return before they do. */
+/** A failover is useless without the volumes, and the project's host may return before they do. */
 export function areMountable(deps: TakeoverDeps, { volumes }: FailoverRecord): boolean {
   return volumes.every((name) => isMountable(deps, name));
 }
 
 function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean {
   const volume = records.readableVolume(name);
-  // The start reports a volume that was removed.
+  // A removed volume does not block the failover. Starting the project reports it.
   if (volume === null) return true;
   const host = storingNode(volume);
   return !isHeldExclusively(volume) && (host === null || !isUnavailable(liveness, host));
@@ -56,7 +58,8 @@ function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean
 
 /** Takes the project, unless its record has changed or its host is back. */
 export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
-  // Otherwise the project would not run on its own host either, when that returns.
+  // Refuses a project that cannot run here. Taking it would also keep it from running when its own host
+  // returns.
   if (!(await canRun(ctx, deps, known)))
     throw new AppError(
       'not_found',
@@ -76,7 +79,7 @@ export interface Transfer {
   readonly to: string;
   readonly isDue: (now: FailoverRecord) => boolean;
   readonly if: readonly Comparison[];
-  /** Follows "its host". */
+  /** Completes a message that starts with "its host ". */
   readonly cause: string;
   /** The project stays there even if it cannot start. */
   readonly isFinal?: boolean;

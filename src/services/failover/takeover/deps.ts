@@ -1,4 +1,3 @@
-/** What the takeover needs beyond the parts that it shares with the protection. */
 import type { Config } from '../../../config/config.js';
 import type { Ctx } from '../../../context.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
@@ -7,7 +6,6 @@ import type { LocalVolumeService } from '../../../volumes/requests/local-service
 import type { FailoverDeps } from '../deps.js';
 import type { BootHold } from './boot-hold.js';
 
-/** The parts that all files of this folder use. */
 export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterMs' | 'heartbeatMs'> {
   readonly failoverPauseMs: number;
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;

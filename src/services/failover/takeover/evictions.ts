@@ -10,7 +10,6 @@ import { decodeAll } from '../../../volumes/records/known-volumes.js';
 import { titleOf } from '../records.js';
 import { failoverKeys } from '../keys.js';
 
-/** This host, and its copy of the records. */
 export interface EvictionDeps {
   readonly node: string;
   readonly cache: Pick<RecordCache, 'list' | 'refresh'>;
@@ -40,7 +39,8 @@ export async function isEvicted(ctx: Ctx, { cache, node }: EvictionDeps, name: s
 }
 
 /**
- * Keeps the old containers of a project from a volume, also while the new ones do not use it. It answers from memory.
+ * Prevents the old containers of a project from mounting its volume, even while the new ones do not use it.
+ * It answers from memory.
  * @throws `conflict`
  */
 export function rejectIfFailedOver(deps: EvictionDeps, volume: string): void {

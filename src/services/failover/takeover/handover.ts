@@ -1,6 +1,6 @@
 /**
- * Hands projects to their standbys if this host is alive, but its disk is dead, or it is cut off from their volumes. If those fail for
- * all hosts, nothing moves.
+ * Hands projects over to their standbys if this host is alive, but its disk has failed or it cannot reach
+ * their volumes. If no host can reach the volumes, nothing moves.
  *
  * INVARIANTS
  * - A live host loses a project or a volume only by its own decision.
@@ -49,7 +49,7 @@ export class Handovers {
         if (cause === null) continue;
         const sinceMs = before.get(record.name) ?? beganMs;
         this.#cutOffSince.set(record.name, sinceMs);
-        // One check proves little: the network may have returned between the answers of the two hosts.
+        // Requires two checks in a row: the network may have recovered between the answers of the two hosts.
         if (sinceMs < beganMs && performance.now() - sinceMs >= heartbeatMs + failoverAfterMs)
           await this.#handOver(ctx, record, standby, cause);
       }
@@ -65,7 +65,7 @@ export class Handovers {
 
   async #handOver(ctx: Ctx, known: FailoverRecord, to: string, cause: string): Promise<void> {
     const isDue = (now: FailoverRecord) => this.#canMove(now) && now.standby === to;
-    // Nothing would keep this host from taking it back while it is still cut off.
+    // `isFinal` prevents this host from taking the project back while it is still cut off.
     await transfer(ctx, this.#deps, known, { to, isDue, if: [], cause, isFinal: true });
   }
 

@@ -63,12 +63,13 @@ export class HeldProjects {
         'cannot start a container after the start of the engine',
       );
     };
-    // These are no members: only their images have the label of the project.
+    // These containers are not part of the project. They only inherit its label from their images.
     for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
       const foreign = await engine.inspect(ctx, 'containers', id);
       if (foreign) await startContainers(ctx, engine, [asWanted(saveContainer(foreign))]).catch(warn);
     }
-    // Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
+    // Tries once, like the engine, but retries if a volume is unavailable: after a power failure, Ceph may
+    // start later than this host.
     if (running !== null)
       await startWithVolumes(ctx, this.#deps, members.map(asWanted)).catch((err: unknown) => {
         if (isWaiting(err)) throw err;
@@ -81,9 +82,10 @@ export class HeldProjects {
   async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
     const { duplicate, engine, failovers, node, records, state } = this.#deps;
     await engine.info(ctx);
-    // In this order: no standby can take the project from a host with a heartbeat.
+    // Checks the heartbeat before reading the record, because no standby can take a project from a host with
+    // a heartbeat.
     const heartbeat = await state.get(ctx, keys.alive(node));
-    // A clone finds the heartbeat of its original.
+    // A cloned host sees the heartbeat of its original, so the check for duplicates must have passed.
     if (heartbeat === null || !duplicate.isChecked || duplicate.host !== null)
       throw new AppError('unavailable', 'this host has no heartbeat yet');
     const record = await failovers.fetch(ctx, name);
@@ -111,7 +113,8 @@ export class HeldProjects {
   /** Writes the list for the next start of the engine. */
   async save(ctx: Ctx): Promise<void> {
     const wanted = this.#wanted();
-    // Only an engine that has loaded its containers answers. Before that, it may still restart the plugin.
+    // Waits until the engine answers, which means it has loaded its containers. Before that, it may restart
+    // the plugin.
     const { dataRoot } = await this.#deps.engine.info(ctx);
     const list = wanted.projects.length === 0 ? null : { ...wanted, dataRoot };
     await this.#deps.bootHold.save(list);

@@ -26,8 +26,9 @@ export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): 
 }
 
 /**
- * Stops the containers of a project that this host has lost. It removes them with their networks when the new host has started the
- * project and has looked for a standby. Until then, they may be the only description of it.
+ * Stops the containers of a project that this host has lost. Removes them and their networks only after the
+ * new host has started the project and searched for a standby. Until then, they may be the only copy of its
+ * configuration.
  */
 export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEviction): Promise<void> {
   const { name, to } = eviction;
@@ -49,7 +50,10 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
   events.note({ type: 'project', action: 'failover-cleanup', actorId: name, attributes });
 }
 
-/** A newer project without the label only has the same name. One with the label may be an update on a host that was cut off. */
+/**
+ * Spares a newer project that only has the same name. If it has the failover label, it may be an update made
+ * while this host was cut off, so it is evicted too.
+ */
 async function evictedContainers(
   ctx: Ctx,
   deps: TakeoverDeps,

@@ -10,8 +10,9 @@ import type { TakeoverDeps } from './deps.js';
 const MOUNT_ID = 'failover';
 
 /**
- * Mounts the volumes side by side, and holds them until Docker has its own mounts. Docker publishes the ports of a container before it
- * mounts. If the host loses power while that waits, Docker 20.10 keeps the ports allocated after the boot, and the container cannot start.
+ * Mounts the volumes in parallel, and holds them until Docker has its own mounts. Docker publishes a
+ * container's ports before it mounts the volumes. If the host loses power during a slow mount, Docker 20.10
+ * keeps the ports allocated after the boot, and the container cannot start.
  * @throws `unavailable` if a volume cannot be mounted; the engine's error
  */
 export async function startWithVolumes(

@@ -1,6 +1,6 @@
 /**
- * Runs this host's part in failovers: as the standby, as the new host and as the old host. Each project has at most one task at a time,
- * and no task waits for another host. A host that has no part sleeps.
+ * Runs this host's part in failovers: as the standby, as the new host and as the old host. Each project has
+ * at most one task at a time, and no task waits for another host. A host without any such role does not poll.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import { msToBeat } from '../../../lib/sleep.js';
@@ -21,14 +21,14 @@ import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
 import { failoverKeys } from '../keys.js';
 
-/** So many projects start at the same time. More would overload a host that has its own work. */
+/** How many projects may start at the same time. More would overload a host that has its own work. */
 export const MOST_STARTS = 4;
 /** A start that takes longer than `slotMs` waits for a volume or a health check, and lets the next one begin. */
 const PACE = { pollMs: 1000, slotMs: 4000 };
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
 const MOST_POLLS = 8;
-/** A boot must not take longer than necessary, and each check of Ceph starts a process. */
+/** Other limits for two tasks: `release` delays the boot, and each check of Ceph starts a process. */
 const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check the volumes': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
@@ -139,7 +139,9 @@ export class Takeovers {
     return hasPart ? msToBeat(this.#pace.pollMs) : IDLE_MS;
   }
 
-  /** So new work for a project does not wait for the pause of its earlier work. */
+  /**
+   * Removes tasks that are no longer planned, so that new work for a project does not inherit their backoff.
+   */
   #forgetOtherTasks(planned: readonly Task[]): void {
     for (const [key, known] of this.#tasks) {
       const queue = this.#queueOf(known.kind);
@@ -179,7 +181,7 @@ export class Takeovers {
     const pause = cache.get(key);
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
     const run = async (ctx: Ctx) => {
-      // The heartbeat may be the one that the last process has left.
+      // Waits for the engine, because the heartbeat may be left over from the previous process.
       await this.#deps.engine.info(ctx);
       await state.transact(ctx, { if: [{ key, modRevision: pause.modRevision }], then: [{ delete: key }] });
     };
@@ -242,7 +244,10 @@ export class Takeovers {
     return queue;
   }
 
-  /** Only the next plan knows whether the task is done. If it is not, it pauses as after a failure. */
+  /**
+   * Always returns `retry`, because only the next plan knows whether the task is done. If it is not, the
+   * backoff applies.
+   */
   async #run(key: string): Promise<NextRun> {
     const task = this.#tasks.get(key);
     if (!task) return null;

@@ -6,7 +6,6 @@ import type { LinkCalls, LinkRoutes, RequestRoute } from '../../../cluster/link/
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { isStalled, type VolumeUse } from '../../../volumes/space/volume-use.js';
 
-/** What the test needs on each host. */
 export interface TargetTestDeps {
   readonly link: Pick<LinkCalls, 'request'> & Pick<LinkRoutes, 'serveRequest'>;
   readonly records: Pick<VolumeRecords, 'readableTarget'>;

@@ -1,4 +1,3 @@
-/** Declares the commands that bring existing data into volumes. */
 import {
   type Command,
   flag,
@@ -10,7 +9,6 @@ import { text } from '../../../cli/command-line/values.js';
 
 const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
 
-/** The command `volume import`. */
 export const volumeImport: Command = withOptions({
   name: 'volume import',
   summary: 'Turn a local volume, a directory or an RBD image into an openebs volume',
@@ -28,7 +26,6 @@ export const volumeImport: Command = withOptions({
   load: async () => (await import('./imports.js')).importVolume,
 });
 
-/** The command `project import`. */
 export const projectImport: Command = withOptions({
   name: 'project import',
   summary: 'Turn the local volumes of a Compose project into openebs volumes',

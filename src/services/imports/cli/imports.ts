@@ -1,4 +1,4 @@
-/** The commands `volume import` and `project import`. An import does not need its command to go on. */
+/** The commands `volume import` and `project import`. An import continues if its command is interrupted. */
 import { realpath, stat } from 'node:fs/promises';
 import type { InputOf } from '../../../admin/contract.js';
 import { plain } from '../../../lib/text.js';
@@ -24,7 +24,6 @@ interface VolumeImportOptions extends ImportOptions {
   readonly rbdImage: string | undefined;
 }
 
-/** Runs `volume import`. */
 export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = ''], options }, context) => {
   if (options.rbdImage !== undefined) return importImage(context, volume, options.rbdImage, options);
   const request: InputOf<'POST', '/v1/imports/volumes'> = {

@@ -1,4 +1,3 @@
-/** Declares the commands that move volumes. */
 import { type Command, flag, optional, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { undoDrain } from '../../../cli/commands/nodes.js';

@@ -23,7 +23,7 @@ export const drainWithMoves: Run<MovingDrainOptions> = async (call, context) => 
   return drainAndMove(context, await resolveNode(context, call.names[0] ?? ''), restart);
 };
 
-/** The plugin moves the volumes, so they do not need this command to go on. */
+/** The plugin moves the volumes, and continues if the command is interrupted. */
 async function drainAndMove(context: CommandContext, found: FoundNode, restart: boolean): Promise<Output> {
   const { node, nodes, shown } = found;
   if (node.state === 'unavailable' || node.isStopped === true)

@@ -2,13 +2,12 @@
 import type { Run } from '../../../cli/command.js';
 import { followMove } from '../../../cli/operations.js';
 
-/** The options of `volume move`. */
 export interface MoveOptions {
   readonly pool: string | undefined;
   readonly restart: boolean;
 }
 
-/** Begins a move, and prints its progress until it has ended. The move does not need this command to go on. */
+/** Starts a move, and prints its progress until it ends. The move continues if the command is interrupted. */
 export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node], options }, context) => {
   const { id } = await context.admin.post('/v1/moves', {
     volume,

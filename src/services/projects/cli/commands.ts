@@ -1,4 +1,3 @@
-/** Declares the commands for Compose projects. */
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { ABOUT_NODE, nodeName } from '../../../cli/commands/shared.js';
@@ -18,7 +17,6 @@ export const ABOUT_SNAPSHOT_LIST =
   'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
   'USABLE says whether the images and the data of a snapshot still exist.';
 
-/** The commands `project ...`. */
 export const projectCommands: readonly Command[] = [
   withOptions({
     name: 'project snapshot',

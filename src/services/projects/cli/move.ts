@@ -6,12 +6,11 @@ import { followMove } from '../../../cli/operations.js';
 import { CHANGE_TIMEOUT_MS, composeProjectOf } from './snapshots.js';
 import { readConfiguration } from './configuration.js';
 
-/** The options of `project move`. */
 export interface ProjectMoveOptions {
   readonly force: boolean;
 }
 
-/** Runs `project move`. The move does not need this command to go on. */
+/** Runs `project move`. The move continues if the command is interrupted. */
 export const moveProject: Run<ProjectMoveOptions> = async (
   { names: [project = '', name = ''], options },
   context,

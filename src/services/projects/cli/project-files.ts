@@ -39,7 +39,10 @@ async function readFile(file: string, maxBytes: number): Promise<SavedFile> {
   return { path: file, realPath: await placeOf(file, copy), copy };
 }
 
-/** Returns where a rollback writes the copy. Without one, it deletes the name itself, and not the file that a new link leads to. */
+/**
+ * Returns the path that a rollback writes. For a file that did not exist, it is the name itself: the rollback
+ * must delete a new link, not its target.
+ */
 async function placeOf(file: string, copy: SavedFile['copy']): Promise<string> {
   if (copy !== null) return wouldBeRealPath(file);
   return path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
@@ -65,7 +68,6 @@ function rightsOf({ mode, uid, gid }: Stats): FileRights {
   return { mode: mode & 0o777, uid, gid };
 }
 
-/** What `restoreFiles` has done. */
 export interface Restored {
   readonly changed: readonly string[];
   /** One line for each file that it could not restore. */

@@ -181,7 +181,10 @@ function describeCopy({ cost, holdMs, stopped, operation }: BegunUpdate): string
   return [...parts, `to cancel: docker openebs operation cancel ${operation}`].join('; ');
 }
 
-/** Returns services that this command starts for certain. Any word that names a service narrows them, even the value of an option. */
+/**
+ * Returns the services that this command is certain to start. If any argument names a service, even as an
+ * option's value, only those count.
+ */
 function startedServices(call: ComposeCall | null, services: readonly Service[]): string[] {
   if (call?.command !== 'up' || call.rest.some((word) => ['--no-start', '--no-recreate'].includes(word)))
     return [];
@@ -189,7 +192,10 @@ function startedServices(call: ComposeCall | null, services: readonly Service[])
   return (named.length > 0 ? named : services.filter(({ isDefault }) => isDefault)).map(({ name }) => name);
 }
 
-/** Returns the services that do not depend on the provider themselves. Compose 5 does not wait through a service that stays as it is. */
+/**
+ * Returns the services that do not depend directly on the provider. Compose 5 ignores an indirect dependency
+ * if the service in between is unchanged.
+ */
 function servicesBeside(model: JsonObject, provider: string): string[] {
   const services = Object.entries(asObject(model['services']));
   const isBeside = (service: JsonObject) =>

@@ -54,7 +54,7 @@ export function composeProjectOf({ name, source }: ProjectView): ComposeProject 
   return { name, source, program: ['docker', 'compose'] };
 }
 
-/** Runs `project snapshot`. The snapshot does not need this command to go on. */
+/** Runs `project snapshot`. The snapshot continues if the command is interrupted. */
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const { admin } = context;
   const { configuration } = await readConfiguration(
@@ -129,7 +129,8 @@ async function finishRollback(
   const isComplete = restored.problems.length === 0;
   if (isComplete) await context.admin.post('/v1/projects/restored-files', { project, operation });
   if (lacksOnlyFiles) return restored;
-  // Without its files the last step fails, and the command still has to say what was done.
+  // If a file was not restored, the last step fails. The command then stops waiting before it, to report what
+  // was done.
   const { remark } = await (isComplete ? follow() : follow(lastStep));
   return { ...restored, remark };
 }
@@ -179,7 +180,10 @@ function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): stri
   return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
 }
 
-/** Docker would refuse such a container, or mount an empty directory, after the newer containers are gone. The plugin cannot see that. */
+/**
+ * Checks bind mounts here, because the plugin cannot see these paths. Docker would refuse the container or
+ * mount an empty directory, but only after the newer containers were removed.
+ */
 function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
   const missing = boundPaths.filter((path) => !files.includes(path) && !existsSync(path));
   return missing.length === 0
@@ -192,7 +196,10 @@ function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
   return obstacles.length === 0 ? snapshot : { ...snapshot, usable: 'no', obstacles };
 }
 
-/** Without a name, it skips what rollbacks have kept: a command that is repeated must mean the same snapshot. */
+/**
+ * Without a name, skips the snapshots that rollbacks have taken, so that a repeated command picks the same
+ * snapshot.
+ */
 function chooseSnapshot(
   { name: project, snapshots, damaged }: ProjectView,
   name?: string,
@@ -219,7 +226,6 @@ function damagedNote(project: string, damaged: readonly string[]): string {
   return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs project rm ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
 }
 
-/** Runs `project ls`. */
 export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
   const projects = await readProjects(context);
   const names = projects.map(({ name }) => name);
@@ -284,7 +290,6 @@ function countSnapshots({ snapshots, damaged }: ListedProject): string {
   return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
 }
 
-/** Runs `project rm`. */
 export const removeProjectSnapshots: Run = ({ names: [project = '', ...names] }, { admin }) =>
   forEachName(names, 'removed', (snapshot) =>
     admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),

@@ -1,11 +1,16 @@
 /**
- * The operation that moves a project to another host. The old host runs all of it, and uses the engine of the new one.
+ * The operation that moves a project to another host. The old host runs all of it, and uses the engine of the
+ * new one.
  *
  * INVARIANTS
- * - The containers of the old host are stopped, and have no restart policy, before the new host gets any.
- * - They start again only after the engine of the new host has confirmed that it has none, or after that host has left the cluster.
- * - A project that somebody has updated on the new host stays there: the old containers may not understand its data any more.
- * - The old containers are removed only after the project has run on the new host. Until then they keep their logs and their own files.
+ * - The containers on the old host are stopped, and lose their restart policy, before any container is
+ *   created on the new host.
+ * - They start again only after the engine of the new host has confirmed that it has none, or after that host
+ *   has left the cluster.
+ * - A project that somebody has updated on the new host stays there: the old containers may not understand
+ *   its data any more.
+ * - The old containers are removed only after the project has run on the new host. Until then they keep their
+ *   logs and their own files.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
@@ -42,7 +47,6 @@ import {
 import { isUndoRetried, runHere, undoMove } from './undo.js';
 import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './volume-moves.js';
 
-/** Checks the parameters. */
 export const moveParameters = z.object({ project: z.string(), node: z.string() });
 /** The project, and its new host. */
 export type MoveParameters = z.infer<typeof moveParameters>;
@@ -56,7 +60,7 @@ type Running = RunningOperation<MoveParameters, Checkpoint>;
 type Step = OperationStep<MoveParameters, Checkpoint>;
 type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
 
-/** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has moved. */
+/** Returns a factory for steps. Each step reads the plan, and is skipped once the project has moved. */
 function stepMaker(deps: MoveDeps): (name: string, work: Work) => Step {
   return (name, work) => ({
     name,
@@ -77,7 +81,7 @@ function stepMaker(deps: MoveDeps): (name: string, work: Work) => Step {
 function firstPassSteps(deps: MoveDeps): Step[] {
   const step = stepMaker(deps);
   return [
-    // A move is also refused as `unavailable` if the new host is drained or full.
+    // Limits the attempts, because `unavailable` can also mean that the new host is drained or full.
     { ...step('beginning the moves of the volumes', beginVolumeMoves), retry: { attempts: 3 } },
     step('copying the volumes', awaitFirstPasses),
   ];
@@ -137,7 +141,7 @@ async function startHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Runnin
   if (problems.length > 0) throw new AppError('conflict', problems.join('. Also, '));
 }
 
-/** Calls to such a host would be retried for ever. */
+/** Calls to a removed host would be retried forever. */
 function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
   if (!records.isOfCluster(node))
     throw new AppError('conflict', `host ${records.nodeName(node)} was removed from the cluster`);
@@ -157,7 +161,7 @@ async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running)
   });
 }
 
-/** The copies can take hours, so it checks everything again first. */
+/** Checks everything again before the stop, because the copies can take hours. */
 async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running): Promise<void> {
   let plan = earlier;
   if (plan.phase === 'copying') {
@@ -176,7 +180,7 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
   await stopHere(ctx, deps, plan, operation);
 }
 
-/** A removed container is no obstacle any more: `docker system prune` removes each one that the move has stopped. */
+/** Accepts missing containers, because `docker system prune` removes those that the move has stopped. */
 async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { project, containers } = plan.bundle;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
@@ -237,7 +241,7 @@ function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (r
   };
 }
 
-/** The containers go first: whatever fails afterwards, only one host has the project. */
+/** Removes the containers first, so that only one host has the project whatever fails afterwards. */
 async function leave(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
   const { project, node } = operation.parameters;
   const plan = await findPlan(deps, project);
@@ -289,8 +293,10 @@ function unfinished(deps: MoveDeps, parameters: MoveParameters): (cause: unknown
 }
 
 /**
- * This host may have been down for days since the survey. So it spares files that users have put there, and skips those removed here.
- * @returns the files that it cannot copy, with the reasons. A retry would never end if their directory is read-only.
+ * This host may have been down for days since the preflight check. So this skips files that now exist on the
+ * new host, or no longer exist here.
+ * @returns the files that it could not copy, with the reasons. They are not retried: their directory may be
+ *   read-only
  */
 async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node }: Plan): Promise<string[]> {
   const isMissing = async (host: string, path: string) =>

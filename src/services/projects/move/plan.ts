@@ -20,7 +20,6 @@ export const PROJECT_MOVE = 'project move';
 /** The name of the kind that only moves the volumes of a project to the host on which it runs. */
 export const PROJECT_GATHERING = 'volume gathering';
 
-/** What the moves of projects need. */
 export interface MoveDeps extends ProjectDeps, SendingDeps {
   readonly moves: Moves;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
@@ -30,10 +29,10 @@ export interface MoveDeps extends ProjectDeps, SendingDeps {
 
 const planShape = z.object({
   /**
-   * The file names a phase before its first change.
+   * Each phase is saved before its first change.
    * - `copying`: the project runs here.
    * - `stopping`: its containers here may be stopped.
-   * - `starting`: the new host may have containers, too.
+   * - `starting`: the new host may have containers too.
    * - `moved`: it runs there, and never starts here again.
    */
   phase: z.enum(['copying', 'stopping', 'starting', 'moved']),
@@ -54,7 +53,7 @@ export type Plan = z.infer<typeof planShape>;
 
 /**
  * Makes the plan for a project that has not stopped yet.
- * @throws `conflict` with all that is in the way
+ * @throws `conflict` with all obstacles
  */
 export async function makePlan(
   ctx: Ctx,

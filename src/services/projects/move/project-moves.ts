@@ -35,7 +35,6 @@ const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
 /** The keys of a Compose file that name more files, or that make Compose write into containers. */
 const NEEDS_COMPOSE = /\b(env_file|secrets|configs)["']?\s*:/;
 
-/** Implements `ProjectMoveRequests`. */
 export class ProjectMoves implements ProjectMoveRequests {
   /** The kinds of operations that the runner of this host needs. */
   readonly kinds: readonly OperationKind[];
@@ -83,7 +82,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     );
   }
 
-  /** As for Compose, a project of this host comes before one with the same name elsewhere. */
+  /** Like Compose, prefers a project on this host to one with the same name elsewhere. */
   async #findHost(ctx: Ctx, project: string): Promise<string> {
     const { hosts, node: own, records } = this.#deps;
     if ((await observeContainers(ctx, this.#deps, project)).containers.length > 0) return own;
@@ -168,7 +167,10 @@ export class ProjectMoves implements ProjectMoveRequests {
     return savePlan(deps, await makePlan(ctx, deps, bundle, request));
   }
 
-  /** Only a command on this host can ask Compose what the files mean. For most projects, the labels of the containers say enough. */
+  /**
+   * Only a command on this host can ask Compose to resolve the files. For most projects, the containers'
+   * labels are enough.
+   */
   async #configurationByLabels(ctx: Ctx, project: string): Promise<Configuration> {
     const { hosts, node, records } = this.#deps;
     const { source } = await observeContainers(ctx, this.#deps, project);

@@ -14,7 +14,10 @@ import { isUpdated } from './changes.js';
 import { findPlan, type MoveDeps, type Plan, inSituation, savePlan } from './plan.js';
 import { volumesNotOn } from './volume-moves.js';
 
-/** Cleans up both hosts. Volumes that have moved stay on the new host, because the way back would keep the project stopped. */
+/**
+ * Cleans up both hosts. Volumes that have moved stay on the new host, because moving them back would prolong
+ * the downtime.
+ */
 export async function undoMove(
   ctx: Ctx,
   deps: MoveDeps,
@@ -83,7 +86,7 @@ async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boole
   return true;
 }
 
-/** What an engine refuses to remove must not keep the rest from being undone. */
+/** If the engine refuses a removal, the rest of the undo must still run. */
 function unlessRefused(reason: unknown): void {
   if (!hasCode(reason, 'conflict', 'internal', 'invalid_argument')) throw reason;
 }

@@ -12,7 +12,10 @@ export const LAST_PASS = 'copying the last changes';
 
 type ProjectMove = Pick<RunningOperation<unknown>, 'children'>;
 
-/** Returns the volumes of a project that another host stores than this node. A volume of a pool for all hosts is not among them. */
+/**
+ * Returns the project's volumes that are stored on a host other than `node`. Volumes in shared pools are not
+ * included.
+ */
 export async function volumesNotOn(
   ctx: Ctx,
   { records }: MoveDeps,

@@ -11,7 +11,6 @@ import { createContainers, isOwnNetwork, removeIfUnused } from '../replacement.j
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { newerThanOwn } from './images.js';
 
-/** Checks a `Bundle`. */
 export const bundleShape = manifestShape.pick({
   project: true,
   containers: true,

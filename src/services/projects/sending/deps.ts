@@ -1,9 +1,7 @@
-/** What it takes to send a project to another host. */
 import type { LinkCalls } from '../../../cluster/link/link.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectHosts } from './project-hosts.js';
 
-/** The parts that all files of this folder use. */
 export interface SendingDeps extends Pick<
   ProjectDeps,
   'node' | 'engine' | 'files' | 'records' | 'liveness' | 'operations' | 'events'

@@ -1,4 +1,4 @@
-/** What a survey finds out about a project and another host. */
+/** The findings of the preflight check for moving a project to another host. */
 
 /** One fact. Its text is for users. */
 export interface Finding {

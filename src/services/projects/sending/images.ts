@@ -81,8 +81,8 @@ export function withImageIds<Described extends WithImages>(described: Described,
 }
 
 /**
- * Names each image by its ID if its tag means another image on that engine, unless that one is older. Taking the tag would downgrade
- * the other projects there at their next `up`.
+ * Refers to an image by its ID if its tag names a different image on that engine, unless that image is older.
+ * Moving the tag would downgrade the other projects there at their next `up`.
  */
 export async function sparingNewerTags<Described extends WithImages>(
   ctx: Ctx,
@@ -100,7 +100,10 @@ export async function sparingNewerTags<Described extends WithImages>(
   );
 }
 
-/** Spares the tags that other projects give to newer images after `sparingNewerTags`, because they arrive at the same time. */
+/**
+ * Protects tags that move to newer images after `sparingNewerTags`, when several projects arrive at the same
+ * time.
+ */
 export function newerThanOwn(described: WithImages): IsTagKept {
   const own = imagesOf(described).map(({ id }) => id);
   return (tagged, incoming) => !own.includes(tagged.Id) && keepsTag(tagged, incoming);

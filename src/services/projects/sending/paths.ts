@@ -12,7 +12,7 @@ import type { Bundle } from './bundle.js';
 export const OF_EACH_HOST =
   /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
 
-/** What a survey has found out about paths. */
+/** The result of the preflight check of paths. */
 export interface PathSurvey {
   readonly findings: Finding[];
   /** Those that the other host lacks, and must have before the containers start. */
@@ -88,7 +88,7 @@ async function surveyUncopied(ctx: Ctx, deps: SendingDeps, { node, path }: PathQ
   ];
 }
 
-/** A directory in place of a file is what an engine leaves after it has mounted a missing one. */
+/** A directory in place of a file does not count: the engine creates one when it mounts a missing file. */
 async function hasSameKind(
   ctx: Ctx,
   { hosts, node: own }: SendingDeps,

@@ -31,7 +31,6 @@ export interface ProjectSearch {
   readonly failures: readonly string[];
 }
 
-/** Asks for the copy of an image. */
 export interface ImageCopy {
   readonly id: string;
   /** The host that gets it. */

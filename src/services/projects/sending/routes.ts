@@ -1,4 +1,6 @@
-/** What the plugin of the receiving host does for a project. All else goes through its engine. */
+/**
+ * The requests that the plugin of the receiving host serves for a project. Everything else uses its engine.
+ */
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { z } from 'zod';
@@ -16,13 +18,13 @@ import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
-/** Asks a host what is in the way of a project. */
+/** Asks a host about obstacles to a project. */
 interface Question {
   readonly project: string;
   readonly ports: readonly PublishedPort[];
 }
 
-/** What a host has that is in the way. */
+/** The obstacles that a host has found. */
 interface Answer {
   /** The names of its snapshots of a project with this name. */
   readonly snapshots: readonly string[];
@@ -73,7 +75,7 @@ const historyShape = z.object({
 export type History = z.infer<typeof historyShape>;
 
 const POLL_MS = 100;
-/** A release first writes the page cache. */
+/** Releasing a volume first flushes the page cache, which can be slow. */
 const RELEASE_MS = 120_000;
 
 /** Lets other hosts send projects to this one. */
@@ -109,7 +111,7 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): v
 }
 
 /**
- * Checks that this host takes part in the moves of projects. Whoever sends one chooses what root runs and writes.
+ * Checks that this host accepts project moves. The sender decides what root runs and writes here.
  * @throws `invalid_argument` if CLUSTER_API is off
  */
 export function requireSharedEngine({ node, records, sharesEngine }: SendingDeps): void {
@@ -157,8 +159,8 @@ async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: st
 }
 
 /**
- * Waits until no other host uses these volumes, none is between two places, and this host has their newest records. It gives up silently: the start of a
- * container then says what is wrong.
+ * Waits until no other host uses these volumes, none is in a cutover, and this host has their newest records.
+ * After a timeout it returns without an error: starting a container then reports the cause.
  */
 export async function untilMountable(
   ctx: Ctx,

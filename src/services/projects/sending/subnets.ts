@@ -1,6 +1,6 @@
 /**
- * Lets another host choose the subnets that no user has chosen. An engine avoids the routes of its host only if it chooses itself,
- * and it does not show who has chosen a subnet.
+ * Lets the new host choose the subnets that the user has not set. An engine avoids conflicts with its host's
+ * routes only for subnets that it chooses, and it does not report who chose a subnet.
  */
 import type { Ctx } from '../../../context.js';
 import { endpointsOf } from '../../../docker/container-spec.js';

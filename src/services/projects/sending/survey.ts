@@ -36,7 +36,7 @@ interface Subject {
 
 /**
  * Compares what a project needs with what another host has.
- * @throws `unavailable` if that host is; `invalid_argument` if its setting CLUSTER_API is off
+ * @throws `unavailable` if that host is down; `invalid_argument` if its setting CLUSTER_API is off
  */
 export async function surveyHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<Survey> {
   const findings = await askPlugin(ctx, deps, bundle, node);

@@ -51,8 +51,9 @@ export async function introduceVolumes(
 }
 
 /**
- * Replaces the labels that the engine of this host has for a volume. An engine ignores new labels once it has seen a volume, even in a
- * `docker volume inspect`. It forgets one only if the driver denies it, and then also forgets its containers: so it must have none.
+ * Replaces the labels that this host's engine has for a volume. An engine ignores new labels once it has seen
+ * a volume, even through `docker volume inspect`. It forgets the volume only if the driver denies having it.
+ * It then also forgets which containers use it, so there must be none.
  */
 export async function relabelVolume(
   ctx: Ctx,

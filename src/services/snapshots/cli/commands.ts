@@ -1,4 +1,3 @@
-/** Declares the commands for snapshots. */
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { pretty, volumeName } from '../../../cli/commands/shared.js';
@@ -15,7 +14,6 @@ const snapshotReference = text('VOLUME@NAME', async (admin) => {
   );
 });
 
-/** The commands `snapshot ...`. */
 export const snapshotCommands: readonly Command[] = [
   withOptions({
     name: 'snapshot create',

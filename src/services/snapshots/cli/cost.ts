@@ -3,14 +3,13 @@ import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
 import { type CommandContext, exitCodes, Failure } from '../../../cli/command.js';
 import { size, span } from '../../../cli/output/table.js';
 
-/** The option of commands that take a snapshot. */
 export interface YesOption {
   readonly yes: boolean;
 }
 
 /** Writers may wait for this long without the user's consent. */
 export const UNASKED_HOLD_MS = 5000;
-/** An instant snapshot that is shorter than this needs no words. */
+/** An instant snapshot that takes less than this is not mentioned. */
 const NOTICEABLE_MS = 1000;
 
 /**

@@ -13,7 +13,7 @@ const COPY_TIMEOUT_MS = 24 * 3_600_000;
 /** The pool needs time for each piece of a snapshot that it deletes. */
 const REMOVE_TIMEOUT_MS = 120_000;
 
-/** Runs `snapshot create`. The snapshot does not need this command to go on. */
+/** Runs `snapshot create`. The snapshot continues if the command is interrupted. */
 export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name], options }, context) => {
   const { admin } = context;
   if (name !== undefined) asUsage(() => parseSnapshotName(name));
@@ -30,7 +30,7 @@ interface RollbackOptions {
   readonly restart: boolean;
 }
 
-/** Runs `snapshot rollback`. The rollback does not need this command to go on. */
+/** Runs `snapshot rollback`. The rollback continues if the command is interrupted. */
 export const rollBack: Run<RollbackOptions> = async (
   { names: [snapshot = ''], options: { restart } },
   context,
@@ -62,7 +62,6 @@ export const listSnapshots: Run<QuietOption> = async ({ names, options }, { admi
   };
 };
 
-/** Runs `snapshot inspect`. */
 export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => {
   const references = call.names.map((text) => asUsage(() => parseSnapshotReference(text)));
   const results = references.map(async ({ volume, name }) => {
@@ -74,7 +73,6 @@ export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => 
   return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
 };
 
-/** Runs `snapshot rm`. */
 export const removeSnapshots: Run<{ readonly force: boolean }> = (
   { names, options: { force } },
   { admin },

@@ -1,4 +1,3 @@
-/** Declares the commands for backups. */
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
 import { backupRunCommands } from './runs.js';
@@ -7,7 +6,6 @@ import { repositoryCommands, repositoryName } from './repositories.js';
 import { restoreCommand } from './restore.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
 
-/** The commands `backup ...`. */
 export const backupCommands: readonly Command[] = [
   ...backupRunCommands,
   withOptions({

@@ -1,4 +1,3 @@
-/** Declares the commands for the repositories of backups. */
 import { parseSize } from '../../../../lib/size.js';
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text, type ValueType } from '../../../../cli/command-line/values.js';
@@ -28,7 +27,6 @@ const accessOptions = {
   limitDownload: optional(rate, 'Limit each restore to this many bytes a second; 0: no limit'),
 };
 
-/** The commands `backup repo ...`. */
 export const repositoryCommands: readonly Command[] = [
   withOptions({
     name: 'backup repo add',

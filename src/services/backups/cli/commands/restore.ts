@@ -1,4 +1,3 @@
-/** Declares the command that restores backups. */
 import {
   type Command,
   flag,
@@ -11,7 +10,6 @@ import { pointInTime } from '../restore/point-in-time.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
 
-/** The command `backup restore`. */
 export const restoreCommand: Command = withOptions({
   name: 'backup restore',
   summary: 'Restore a volume, some files, a project, or everything',

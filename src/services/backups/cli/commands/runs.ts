@@ -1,10 +1,8 @@
-/** Declares the commands that make backups. */
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
 
-/** The commands `backup create`, `backup release` and `backup default`. */
 export const backupRunCommands: readonly Command[] = [
   withOptions({
     name: 'backup create',

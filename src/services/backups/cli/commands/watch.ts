@@ -1,4 +1,3 @@
-/** Declares the commands that verify backups, and that report how they end. */
 import { notificationKinds } from '../../../../cluster/notifications/notification-kinds.js';
 import {
   type Command,
@@ -12,7 +11,6 @@ import { nodeName, volumeName } from '../../../../cli/commands/shared.js';
 
 const service = { type: oneOf(notificationKinds) };
 
-/** The commands `backup verify` and `backup notify ...`. */
 export const backupWatchCommands: readonly Command[] = [
   withOptions({
     name: 'backup verify',

@@ -2,7 +2,8 @@
  * Writes the files of a Compose project from a backup. Root does that, and the repository is untrusted input.
  *
  * INVARIANTS
- * - It writes only below the directory of the project, through no link in it, into no hidden subdirectory, and nothing that a login runs.
+ * - It writes only below the project's directory. It follows no link there, writes into no hidden
+ *   subdirectory, and writes no file that a login would run.
  * - The user has named that directory, or has agreed to it (consent.ts).
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
@@ -44,11 +45,17 @@ export interface FilesPlan {
   readonly start: string;
 }
 
-/** The system runs or trusts what it finds here. No such list is complete: it only limits the harm of a careless `--yes`. */
+/**
+ * The system runs or trusts the files in these directories. The list cannot be complete: it only limits the
+ * harm of a careless `--yes`.
+ */
 const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|run|spool))(\/|$)/;
-/** A project may be in a home directory itself. A login runs its hidden files, such as `.profile`, and finds programs in its `bin`. */
+/**
+ * A project may be directly in a home directory. There, a login runs hidden files such as `.profile`, and
+ * finds programs in `bin`.
+ */
 const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;
-/** Gets the files that were outside of the project's directory. */
+/** The subdirectory for files that were outside the project's directory. */
 const ELSEWHERE = 'restored-from-elsewhere';
 
 /**
@@ -66,7 +73,7 @@ export async function planProjectFiles(project: RestoredProject, choices: FileCh
 }
 
 async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
-  // The backup chooses the name of the project, so a link with that name is not the user's choice.
+  // The project's name comes from the backup, so a symbolic link with that name must not be followed.
   const named = choices.filesIn === undefined ? null : await wouldBeRealPath(path.resolve(choices.filesIn));
   const directory =
     named === null
@@ -110,7 +117,7 @@ function rejectInvisibleCharacters({ files, name, source }: RestoredProject): vo
 /** Where the files of a project go. */
 interface Place {
   readonly directory: string;
-  /** The start of that path which the user has typed, or `/`. It may be any place. */
+  /** The part of `directory` that the user has typed, or `/`. This part is trusted. */
   readonly named: string;
 }
 
@@ -149,7 +156,7 @@ export async function writeProjectFiles({ files }: FilesPlan, report: (line: str
     try {
       report(await write(file));
     } catch (cause) {
-      // Only an empty directory can be removed in this way.
+      // rmdir removes only empty directories, so no file is lost.
       for (const directory of missing) await rmdir(directory).catch(() => undefined);
       throw new Failure(exitCodes.failed, `cannot write ${file.target}: ${(cause as Error).message}`, {
         cause,
@@ -205,7 +212,7 @@ async function compare(target: string, content: Buffer): Promise<PlannedFile['st
   if ((await unlessMissing(lstat(target))) === null || (await isEmptyDirectory(target))) return 'missing';
   const found = await unlessMissing(stat(target));
   if (!found?.isFile() || found.size !== content.length) return 'different';
-  // The files in /proc have the size 0, and a read of some never ends.
+  // Files in /proc report the size 0, and reading some of them blocks forever.
   return found.size === 0 || content.equals(await readFile(target)) ? 'same' : 'different';
 }
 
@@ -226,7 +233,7 @@ function differenceError({ name }: RestoredProject, files: readonly string[]): F
   );
 }
 
-/** Names only what Compose would not find by itself. */
+/** Adds only the options that Compose cannot derive by itself. */
 function startCommand(project: RestoredProject, directory: string): string {
   const files = project.source.files.map((file) => placeOf(project, directory, file));
   const envFiles = project.source.envFiles.map((file) => placeOf(project, directory, file));

@@ -1,4 +1,7 @@
-/** Asks before a restore writes files where a backup says. Whoever has the password of a repository can forge that path. */
+/**
+ * Asks the user before a restore writes files to paths from a backup. Anybody with the repository's password
+ * can forge these paths.
+ */
 import type { FileRights } from '../../../../lib/files.js';
 import { type CommandContext, exitCodes, Failure } from '../../../../cli/command.js';
 import { table } from '../../../../cli/output/table.js';
@@ -24,7 +27,7 @@ export async function confirmFiles(
   const rows = writing.flatMap(({ files }) => files.map(rowOf));
   context.printError(table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
   if (yes) return;
-  // All of them, and last: a long list of files must not push one off the screen.
+  // The question repeats all directories, because a long list of files may scroll one off the screen.
   const directories = writing.map(({ directory }) => directory).join(', ');
   const otherwise = 'choose the place yourself with "--files-in DIRECTORY"';
   if (!context.input.isTerminal)

@@ -6,7 +6,6 @@ import { type Call, exitCodes, Failure } from '../../../../cli/command.js';
 import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
 
-/** The options of `backup restore`. */
 export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
   readonly all: boolean;

@@ -28,7 +28,6 @@ interface PlannedProject {
   readonly files: FilesPlan;
 }
 
-/** Runs `backup restore`. */
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
   const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
@@ -62,7 +61,10 @@ class Restore {
     this.#problems = [...plan.problems];
   }
 
-  /** Changes nothing. With `--project`, an obstacle for the files ends the command before any data is replaced. */
+  /**
+   * Changes nothing. With `--project`, a problem with the files fails the command before any data is
+   * replaced.
+   */
   async planProjects(choices: FileChoices, goesOn: boolean): Promise<PlannedProject[]> {
     const { repository, projects } = this.#plan;
     const planned: PlannedProject[] = [];
@@ -138,7 +140,7 @@ class Restore {
     }
   }
 
-  /** Compose would create a missing volume without a word, and the application would start empty. */
+  /** Warns of missing volumes: Compose would silently create them, and the application would start empty. */
   async #advise({ backup, files }: PlannedProject): Promise<void> {
     const { name, volumes } = backup;
     const listed = await this.#context.engine.ask('/volumes').catch(() => null);
@@ -189,7 +191,7 @@ class Restore {
     return {
       document: { ...document, problems },
       text,
-      // Notes quote the backup, which must not add lines of its own.
+      // Notes contain text from the backup, so line breaks and control characters are removed.
       notes: [...new Set(this.#notes.map(plain)), ...problems],
       exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
     };
