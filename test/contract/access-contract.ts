@@ -38,12 +38,10 @@ export function describeAccess(kind: AccessKind, ctx: Ctx, factory: () => Promis
     it('creates one device for a volume, even if several processes attach it', async () => {
       const spec = await world.serve(id, 1);
       const before = await lookUp();
-      expect([before.state, before.path, before.epoch, before.isFor(spec)]).toEqual([
-        'absent',
-        null,
-        null,
-        false,
-      ]);
+      expect(before.state).toBe('absent');
+      expect(before.path).toBeNull();
+      expect(before.epoch).toBeNull();
+      expect(before.isFor(spec)).toBe(false);
       expect(await access.list()).not.toContain(id);
       const device = await access.attach(ctx, spec);
       expect(await access.attach(ctx, spec)).toBe(device);
@@ -108,15 +106,14 @@ export function describeAccess(kind: AccessKind, ctx: Ctx, factory: () => Promis
       await expect(access.attach({ ...ctx, signal }, { ...former, account })).rejects.toMatchObject({
         code: 'in_use',
       });
-      expect([(await lookUp()).epoch, (await lookUp()).isFor(former)]).toEqual([1, true]);
+      expect((await lookUp()).epoch).toBe(1);
+      expect((await lookUp()).isFor(former)).toBe(true);
       await release();
       const spec = await world.serve(id, 2);
       await access.attach(ctx, spec);
-      expect([(await lookUp()).epoch, (await lookUp()).isFor(spec), (await lookUp()).isFor(former)]).toEqual([
-        2,
-        true,
-        false,
-      ]);
+      expect((await lookUp()).epoch).toBe(2);
+      expect((await lookUp()).isFor(spec)).toBe(true);
+      expect((await lookUp()).isFor(former)).toBe(false);
       await access.detach(ctx, id);
     });
   });

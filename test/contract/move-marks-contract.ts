@@ -36,7 +36,8 @@ export function describeMoveMarks(
       await world.fillPool();
       await pool.moveMarks.mark(one, successor);
       await pool.moveMarks.mark(one, { ...successor, generation: 3 });
-      expect([await pool.moveMarks.find(one), await pool.listMoved()]).toEqual([marked, [marked]]);
+      expect(await pool.moveMarks.find(one)).toEqual(marked);
+      expect(await pool.listMoved()).toEqual([marked]);
       expect(await pool.sizeOf(one)).toBeNull();
       await expect(pool.verify(one)).rejects.toThrow('its data here may be outdated');
     });
@@ -63,7 +64,8 @@ export function describeMoveMarks(
       await pool.verify(one);
       await pool.moveMarks.mark(one, successor);
       await pool.moveMarks.delete(one);
-      expect([await pool.listMoved(), await pool.list()]).toEqual([[], []]);
+      expect(await pool.listMoved()).toEqual([]);
+      expect(await pool.list()).toEqual([]);
     });
 
     it('keeps the note of a cutover until the data has a mark', async () => {

@@ -44,7 +44,8 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
     });
 
     it('creates data of the requested size that takes almost no space, also if it is asked twice', async () => {
-      expect([await pool.sizeOf(one), await pool.usage(one)]).toEqual([null, null]);
+      expect(await pool.sizeOf(one)).toBeNull();
+      expect(await pool.usage(one)).toBeNull();
       expect(await pool.create(ctx, one, leaveBlank)).toBe(false);
       await pool.create(ctx, one, leaveBlank);
       expect(await pool.sizeOf(one)).toBe(one.sizeBytes);
@@ -52,10 +53,8 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
       const usage = await pool.usage(one);
       expect(usage?.allocatedBytes).toBeLessThan(MIB);
       expect((await pool.claims.count(one)).sharedBytes).toBe(0);
-      expect([await pool.allocatedBytes(one), await pool.allocatedBytes(other)]).toEqual([
-        usage?.allocatedBytes,
-        null,
-      ]);
+      expect(await pool.allocatedBytes(one)).toEqual(usage?.allocatedBytes);
+      expect(await pool.allocatedBytes(other)).toBeNull();
       await pool.verify(one);
       expect(await pool.readHead(one)).toEqual(Buffer.alloc(4096));
       await pool.maintain(ctx, one);
@@ -148,7 +147,8 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
       await world.truncate(other, MIB);
       await expect(pool.grow(ctx, one, 128 * MIB)).rejects.toBeInstanceOf(LostDataError);
       await expect(pool.grow(ctx, other, 128 * MIB)).rejects.toMatchObject({ code: 'conflict' });
-      expect([await pool.sizeOf(one), await pool.sizeOf(other)]).toEqual([null, MIB]);
+      expect(await pool.sizeOf(one)).toBeNull();
+      expect(await pool.sizeOf(other)).toEqual(MIB);
     });
 
     it('refuses a thick replica, or keeps its size if the pool is too small for it', async () => {
@@ -188,7 +188,8 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
     it('keeps data in the trash, out of sight, and gives it back, also if it is asked twice', async () => {
       await pool.create(ctx, one, leaveBlank);
       for (const label of ['first', 'second']) await pool.trash(one, label);
-      expect([await pool.sizeOf(one), await pool.list()]).toEqual([null, []]);
+      expect(await pool.sizeOf(one)).toBeNull();
+      expect(await pool.list()).toEqual([]);
       expect(await pool.listTrash()).toMatchObject([
         { volumeId: one.volumeId, label: 'first', hasData: true },
       ]);
@@ -218,7 +219,8 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
       await pool.trash(one, '');
       for (const replica of [one, one, other]) await pool.purge(replica);
       await expect(pool.restore(one)).rejects.toBeInstanceOf(LostDataError);
-      expect([await pool.sizeOf(one), await pool.listTrash()]).toEqual([null, []]);
+      expect(await pool.sizeOf(one)).toBeNull();
+      expect(await pool.listTrash()).toEqual([]);
       await pool.verify(other);
     });
 

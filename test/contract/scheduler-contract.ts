@@ -65,7 +65,8 @@ export function describeScheduler(name: string, start: () => Promise<Scheduler>)
     it('respects the constraints of the user', async () => {
       const constraints = parseConditions('constraint', 'disk==ssd');
       const [first, second] = await scheduler.rank(newCtx(), { ...workload, constraints }, hosts);
-      expect([first?.host, second?.isPossible]).toEqual(['ssd', false]);
+      expect(first?.host).toBe('ssd');
+      expect(second?.isPossible).toBe(false);
     });
 
     it('accepts an empty list of hosts', async () => {

@@ -86,7 +86,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await world.write(one, 'data');
       expect(await pool.sharesBlocks()).toBe(world.sharesBlocks);
       const cost = await pool.snapshots.estimate(ctx, one);
-      expect([cost.isInstant, cost.copyBytes === 0]).toEqual([world.sharesBlocks, world.sharesBlocks]);
+      expect(cost.isInstant).toEqual(world.sharesBlocks);
+      expect(cost.copyBytes === 0).toEqual(world.sharesBlocks);
       expect(cost.copyBytes).toBeLessThanOrEqual(one.sizeBytes);
       await expect(pool.snapshots.estimate(ctx, other)).rejects.toMatchObject({ code: 'unavailable' });
     });
@@ -106,7 +107,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const snapshot = await pool.snapshots.commit(ctx, one, label);
       expect(snapshot).toMatchObject({ ...label, sizeBytes: one.sizeBytes, isCopy: !world.sharesBlocks });
       expect(await world.restart().snapshots.list(one)).toEqual([snapshot]);
-      expect([await contentOf('a'), await world.read(one)]).toEqual(['at the capture', 'later']);
+      expect(await contentOf('a')).toBe('at the capture');
+      expect(await world.read(one)).toBe('later');
       expect(reports.at(-1)![0]).toBe(reports.at(-1)![1]);
     });
 
@@ -154,7 +156,9 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       for (const name of ['a', 'b']) await take(name);
       await pool.snapshots.delete(ctx, one, 'a');
       await pool.snapshots.delete(ctx, one, 'a');
-      expect([await names(), await contentOf('b'), await world.read(one)]).toEqual([['b'], 'b', 'b']);
+      expect(await names()).toEqual(['b']);
+      expect(await contentOf('b')).toBe('b');
+      expect(await world.read(one)).toBe('b');
     });
 
     it('take nothing in a full pool, but can be deleted there', async () => {
@@ -171,7 +175,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await take('a');
       await pool.purge(one);
       await pool.trash(one, '');
-      expect([await names(), await pool.list()]).toEqual([['a'], []]);
+      expect(await names()).toEqual(['a']);
+      expect(await pool.list()).toEqual([]);
       await pool.restore(one);
       expect(await contentOf('a')).toBe('a');
       await pool.trash(one, '');
@@ -180,7 +185,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await pool.create(ctx, one, () => Promise.resolve(false));
       await take('b');
       await pool.delete(one);
-      expect([await names(), await pool.list()]).toEqual([[], []]);
+      expect(await names()).toEqual([]);
+      expect(await pool.list()).toEqual([]);
     });
 
     it('roll back, keep the replaced data as the newest snapshot, and raise the generation', async () => {
@@ -188,11 +194,14 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await world.write(one, 'newest');
       expect(await rollBack('a')).toBe(2);
       await pool.verify({ ...one, generation: 2 });
-      expect([await world.read(one), await names()]).toEqual(['a', ['a', 'b', 'kept']]);
+      expect(await world.read(one)).toBe('a');
+      expect(await names()).toEqual(['a', 'b', 'kept']);
       await world.write(one, 'after the rollback');
-      expect([await contentOf('a'), await contentOf('kept')]).toEqual(['a', 'newest']);
+      expect(await contentOf('a')).toBe('a');
+      expect(await contentOf('kept')).toBe('newest');
       expect(await rollBack('kept', 'again', { ...one, generation: 2 })).toBe(3);
-      expect([await world.read(one), await contentOf('again')]).toEqual(['newest', 'after the rollback']);
+      expect(await world.read(one)).toBe('newest');
+      expect(await contentOf('again')).toBe('after the rollback');
     });
 
     it('change nothing if a rollback is repeated, whichever generation the records have', async () => {
@@ -200,8 +209,10 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await rollBack('a');
       await world.write(one, 'after the rollback');
       pool = world.restart();
-      expect([await rollBack('a'), await rollBack('a', 'kept', { ...one, generation: 2 })]).toEqual([2, 2]);
-      expect([await world.read(one), await names()]).toEqual(['after the rollback', ['a', 'kept']]);
+      expect(await rollBack('a')).toBe(2);
+      expect(await rollBack('a', 'kept', { ...one, generation: 2 })).toBe(2);
+      expect(await world.read(one)).toBe('after the rollback');
+      expect(await names()).toEqual(['a', 'kept']);
     });
 
     it('refuse a rollback with a writer, without the snapshot, or with a name that is taken', async () => {
@@ -214,7 +225,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const kept = labelOf('b', { operation: 'another' });
       const taken = pool.snapshots.rollBack(ctx, one, { name: 'a', kept, progress: ignore });
       await expect(taken).rejects.toMatchObject({ code: 'conflict' });
-      expect([await world.read(one), await names()]).toEqual(['b', ['a', 'b']]);
+      expect(await world.read(one)).toBe('b');
+      expect(await names()).toEqual(['a', 'b']);
     });
 
     it('prepare a rollback while a writer goes on, and then copy nothing more', async () => {
@@ -228,7 +240,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       expect(await names()).toEqual(['a']);
       const progress = () => expect.unreachable('the data is copied again');
       await pool.snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress });
-      expect([await world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
+      expect(await world.read(one)).toBe('a');
+      expect(await contentOf('kept')).toBe('the last write');
     });
 
     it('predict that writers wait long for much data only if it is copied', async () => {
@@ -315,7 +328,9 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const larger = { ...one, sizeBytes: 16 * MIB, generation: await pool.grow(ctx, one, 16 * MIB) };
       await pool.verify({ ...larger, generation: await rollBack('a', 'kept', larger) });
       const sizes = (await pool.snapshots.list(one)).map(({ sizeBytes }) => sizeBytes / MIB);
-      expect([await pool.sizeOf(one), sizes, await world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
+      expect(await pool.sizeOf(one)).toEqual(16 * MIB);
+      expect(sizes).toEqual([8, 16]);
+      expect(await world.read(one)).toBe('a');
     });
 
     it('make a clone that is independent of its origin, and is never made twice', async () => {
@@ -324,7 +339,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await clone('a', larger);
       await pool.verify(larger);
       await world.write(one, 'origin');
-      expect([await world.read(other), await names(other)]).toEqual(['a', []]);
+      expect(await world.read(other)).toBe('a');
+      expect(await names(other)).toEqual([]);
       await world.write(other, 'clone');
       await clone('a', larger);
       expect(await world.read(one)).toBe('origin');

@@ -30,12 +30,15 @@ export function describeTargets(ctx: Ctx, worldOf: () => TargetsWorld): void {
     it('serve the last spec only, and remember its initiator', async () => {
       await world.createData(spec);
       expect(await observe()).toMatchObject({ present: false, backingBytes: spec.sizeBytes });
-      expect([await serves(spec), await targets.readAdmission(spec.volumeId)]).toEqual([false, null]);
+      expect(await serves(spec)).toBe(false);
+      expect(await targets.readAdmission(spec.volumeId)).toBeNull();
       await targets.ensure(ctx, spec);
       const later = world.specOf(spec.volumeId, 2);
-      expect([await serves(spec), await serves(later)]).toEqual([true, false]);
+      expect(await serves(spec)).toBe(true);
+      expect(await serves(later)).toBe(false);
       await targets.ensure(ctx, later);
-      expect([await serves(spec), await serves(later)]).toEqual([false, true]);
+      expect(await serves(spec)).toBe(false);
+      expect(await serves(later)).toBe(true);
       expect(await targets.readAdmission(spec.volumeId)).toEqual(later.admit);
       expect(await observe()).toMatchObject({ lastAccount: later.admit?.chapUser, lostAccount: null });
       expect(targets.canRecreate(await observe())).toBe('no');
@@ -48,7 +51,8 @@ export function describeTargets(ctx: Ctx, worldOf: () => TargetsWorld): void {
       expect(targets.isReleased(await observe())).toBe(false);
       const direct = { ...spec, isDirect: true };
       await targets.release(ctx, direct);
-      expect([targets.isReleased(await observe()), await serves(direct)]).toEqual([true, true]);
+      expect(targets.isReleased(await observe())).toBe(true);
+      expect(await serves(direct)).toBe(true);
       expect(await targets.readAdmission(spec.volumeId)).toEqual(spec.admit);
     });
 

@@ -82,7 +82,9 @@ export function describeTransfers(
       await adopt();
       await to.pool.transfers.discard(moved);
       await to.pool.verify(moved);
-      expect([await from.read(source), await to.read(moved), await incoming()]).toEqual(['last', 'last', []]);
+      expect(await from.read(source)).toBe('last');
+      expect(await to.read(moved)).toBe('last');
+      expect(await incoming()).toEqual([]);
       await expect(pass(false)).rejects.toMatchObject({ code: 'conflict' });
     });
 
@@ -107,11 +109,9 @@ export function describeTransfers(
         isCopy: !to.sharesBlocks,
       }));
       expect(await to.pool.snapshots.list(moved)).toEqual(wanted);
-      expect([await contentOf('kept'), await contentOf('again'), await to.read(moved)]).toEqual([
-        'kept',
-        'again',
-        'live',
-      ]);
+      expect(await contentOf('kept')).toBe('kept');
+      expect(await contentOf('again')).toBe('again');
+      expect(await to.read(moved)).toBe('live');
     });
 
     it('adopt nothing after a pass that has failed', async () => {
@@ -142,7 +142,8 @@ export function describeTransfers(
       await to.pool.create(ctx, moved, () => Promise.resolve(false));
       await to.write(moved, 'other');
       await expect(adopt()).rejects.toMatchObject({ code: 'conflict' });
-      expect([await to.read(moved), (await incoming()).length]).toEqual(['other', 1]);
+      expect(await to.read(moved)).toBe('other');
+      expect((await incoming()).length).toBe(1);
       await to.pool.delete(moved);
       expect(await incoming()).toEqual([]);
     });

@@ -181,7 +181,8 @@ describe('claims in etcd', () => {
     await two.backend.settled();
     await delay(2_000);
     expect(seen).toEqual([`${key}=b`, `${key}=a`]);
-    expect([one.backend.stats().conflicts, two.backend.stats().conflicts]).toEqual([[key], [key]]);
+    expect(one.backend.stats().conflicts).toEqual([key]);
+    expect(two.backend.stats().conflicts).toEqual([key]);
     expect(warnings()).toEqual([1, 1]);
     // A third value or a new lease causes no other warning.
     two.backend.want(key, wanted('c'));

@@ -213,7 +213,8 @@ describe('docker openebs volume', () => {
 
   it.each(['size=1', 'name', 'toString=x', 'unhealthy=yes'])('ls rejects the filter %s', async (filter) => {
     const { code, out, err } = await run('volume', 'ls', '--filter', filter);
-    expect([code, out]).toEqual([2, '']);
+    expect(code).toBe(2);
+    expect(out).toBe('');
     expect(err).toMatch(/^invalid --filter .*use /);
   });
 
@@ -268,7 +269,8 @@ describe('docker openebs node', () => {
         Promise.resolve({ nodes: [node('ID-A', 'a', 'unknown')], problem: 'etcd does not answer' }),
     });
     const { code, out, err } = await run('node', 'ls');
-    expect([code, err]).toEqual([0, 'the state of the hosts is unknown: etcd does not answer\n']);
+    expect(code).toBe(0);
+    expect(err).toBe('the state of the hosts is unknown: etcd does not answer\n');
     expect(out).toContain('unknown');
     expect(await json('node', 'ls')).toMatchObject({ problem: 'etcd does not answer' });
   });
@@ -317,7 +319,8 @@ describe('docker openebs events', () => {
     expect(wrong.code).toBe(2);
     expect(wrong.err).toMatch(/^since is "tomorrow": give a time like /);
     const unknown = await run('events', '--node', 'x');
-    expect([unknown.code, unknown.err]).toEqual([1, expect.stringMatching(/^there is no node "x"/)]);
+    expect(unknown.code).toBe(1);
+    expect(unknown.err).toEqual(expect.stringMatching(/^there is no node "x"/));
     expect(queries).toEqual([]);
   });
 });

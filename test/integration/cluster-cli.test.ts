@@ -152,7 +152,8 @@ describe('docker openebs cluster init', () => {
     const { code, out, err } = await run(
       ...['cluster', 'init', '--advertise', ADDRESS, '--voters', '5', '--hosts', '2'],
     );
-    expect([code, out]).toEqual([0, 'docker openebs cluster join -\nSECRET\n']);
+    expect(code).toBe(0);
+    expect(out).toBe('docker openebs cluster join -\nSECRET\n');
     expect(err.split('\n')).toEqual([
       `restarting the plugin with the address ${ADDRESS}`,
       'waiting for the plugin to start',
@@ -196,7 +197,8 @@ describe('docker openebs cluster init', () => {
     };
     moves();
     const { code, out } = await run('cluster', 'init', '--advertise', ADDRESS);
-    expect([code, out]).toEqual([0, `The address of this host is now ${ADDRESS}.\n`]);
+    expect(code).toBe(0);
+    expect(out).toBe(`The address of this host is now ${ADDRESS}.\n`);
     moves();
     expect((await run('cluster', 'init', '--advertise', ADDRESS, '--hosts', '1')).out).toContain('SECRET');
   });
@@ -219,7 +221,8 @@ describe('docker openebs cluster init', () => {
       'POST /v1/cluster/init': answer({ cluster: 'c1', advertise: ADDRESS }),
     };
     const { code, out, err } = await run('cluster', 'init', '--advertise', ADDRESS, '--timeout', '600ms');
-    expect([code, out]).toEqual([1, '']);
+    expect(code).toBe(1);
+    expect(out).toBe('');
     expect(err).toBe(
       'waiting for etcd to start\n' +
         'not finished within 600ms. The plugin continues in the background: "docker openebs cluster status" shows the progress. ' +
@@ -322,7 +325,8 @@ describe('docker openebs cluster join', () => {
     });
     const options = ['--advertise', '10.0.0.2', '--discovery', 'static:10.0.0.1'];
     const { code, out, err } = await run('cluster', 'join', 'SECRET', ...options);
-    expect([code, out]).toEqual([0, like(/^host \S+ has joined the cluster\. /)]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/^host \S+ has joined the cluster\. /));
     expect(err).toBe(
       'joining the cluster\n' + 'waiting for the plugin to start\n' + 'waiting for etcd to start\n',
     );
@@ -399,7 +403,8 @@ describe('docker openebs cluster token', () => {
   it('create prints the command, only the token, or JSON', async () => {
     plugin.routes = { 'POST /v1/cluster/tokens': answer(token) };
     const line = await run('cluster', 'token', 'create', '--ttl', '90m', '--hosts', '9');
-    expect([line.code, line.out]).toEqual([0, 'docker openebs cluster join -\nSECRET\n']);
+    expect(line.code).toBe(0);
+    expect(line.out).toBe('docker openebs cluster join -\nSECRET\n');
     expect(await run('cluster', 'token', 'create', '-q')).toEqual({ code: 0, out: 'SECRET\n', err: '' });
     expect(await json('cluster', 'token', 'create')).toEqual(token);
     expect(changes().map(([, body]) => body)).toEqual([{ ttlMs: 5_400_000, hosts: 9 }, {}, {}]);
@@ -484,7 +489,8 @@ describe('docker openebs operation', () => {
       'GET /v1/operations': answer({ operations: [running] }),
     };
     const { code, err } = await run('volume', 'resize', 'db', '2G');
-    expect([code, err]).toEqual([1, expect.stringContaining('operation c3 no longer exists')]);
+    expect(code).toBe(1);
+    expect(err).toEqual(expect.stringContaining('operation c3 no longer exists'));
   });
 
   it('cancel names the operations that it has canceled', async () => {
@@ -515,10 +521,8 @@ describe('docker openebs cluster down', () => {
       [DOWN]: goesDown(teardown('ID-A', 'ID-B'), teardown('ID-B'), teardown()),
     };
     const { code, out, err } = await run('cluster', 'down');
-    expect([code, out]).toEqual([
-      0,
-      like(/^cluster c1 is down: .* All data is kept\. .*"docker plugin enable/),
-    ]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/^cluster c1 is down: .* All data is kept\. .*"docker plugin enable/));
     expect(err).toBe(
       'waiting for b to stop serving volumes\n' +
         'all hosts have stopped serving volumes: stopping etcd and disabling the plugin\n',
@@ -537,7 +541,8 @@ describe('docker openebs cluster down', () => {
       [DOWN]: goesDown(teardown('ID-B'), teardown('ID-B')),
     };
     const { code, out, err } = await run('cluster', 'down', '--timeout', '2s');
-    expect([code, out]).toEqual([3, '']);
+    expect(code).toBe(3);
+    expect(out).toBe('');
     expect(err).toMatch(/not finished within 2 ?s/);
   });
 
@@ -568,7 +573,8 @@ describe('docker openebs cluster down', () => {
       [DOWN]: goesDown({ ...teardown(), purge: true }),
     };
     const { code, out } = await runWith(typing('c1'), 'cluster', 'down', '--purge');
-    expect([code, out]).toEqual([0, like(/All volumes and their data are removed/)]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/All volumes and their data are removed/));
     expect(changes()[0]).toEqual([DOWN, { purge: true, force: false, confirm: 'c1' }]);
   });
 });
@@ -590,7 +596,8 @@ describe('docker openebs cluster ca', () => {
   it('shows the authority, and the progress of a rotation', async () => {
     plugin.routes = { [`GET ${CA}`]: answer(authority('old')) };
     const { code, out } = await run('cluster', 'ca');
-    expect([code, out]).toEqual([0, 'authority     SHA-256 old\nvalid until   2046-01-01T00:00:00.000Z\n']);
+    expect(code).toBe(0);
+    expect(out).toBe('authority     SHA-256 old\nvalid until   2046-01-01T00:00:00.000Z\n');
     const now = authority('old', rotation('issue', ['a', true, null], ['b', false, 'is unavailable']));
     plugin.routes = { [`GET ${CA}`]: answer(now) };
     expect((await run('cluster', 'ca')).out).toMatch(
@@ -611,7 +618,8 @@ describe('docker openebs cluster ca', () => {
       ),
     };
     const { code, out, err } = await runWith(typing('c1'), 'cluster', 'ca', '--rotate');
-    expect([code, out]).toEqual([0, like(/^authority +SHA-256 new\n/)]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/^authority +SHA-256 new\n/));
     expect(err).toContain(
       'step 1 of 3, all hosts start to trust the new authority too: waiting for a, b (is unavailable)\n',
     );
@@ -647,7 +655,8 @@ describe('docker openebs cluster recover, restore', () => {
       ),
     };
     const { code, out, err } = await run('cluster', 'recover', '--confirm', 'c1');
-    expect([code, out]).toEqual([0, like(/^host \S+ runs the new etcd /)]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/^host \S+ runs the new etcd /));
     expect(err).toBe('replacing etcd\n' + 'waiting for the plugin to start\n');
     expect(changes()).toEqual([['POST /v1/cluster/recover', { confirm: 'c1' }]]);
   });
@@ -750,7 +759,8 @@ describe('docker openebs cluster leave', () => {
       'POST /v1/cluster/leave': restarts({ cluster: null, advertise: null }, own),
     };
     const { code, out, err } = await run('cluster', 'leave', '--force');
-    expect([code, out]).toEqual([0, like(/^host \S+ has left the cluster, /)]);
+    expect(code).toBe(0);
+    expect(out).toEqual(like(/^host \S+ has left the cluster, /));
     expect(err).toMatch(/^the cluster loses 1 volume: db\nleaving the cluster\n/);
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: true }]]);
   });
@@ -762,7 +772,8 @@ describe('docker openebs cluster leave', () => {
       'POST /v1/cluster/leave': () => refusal('in_use', 'volumes have their data here:\n  db'),
     };
     const { code, out, err } = await run('cluster', 'leave');
-    expect([code, out]).toEqual([1, '']);
+    expect(code).toBe(1);
+    expect(out).toBe('');
     expect(err).toBe('volumes have their data here:\n  db\n');
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: false }]]);
   });

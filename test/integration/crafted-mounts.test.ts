@@ -80,7 +80,8 @@ it('a file system with such a link is never seen at its mountpoint', async () =>
     },
   });
   await expect(mounted).rejects.toThrow('is not a directory');
-  expect([isExposed, await mountsOfDevice()]).toEqual([false, []]);
+  expect(isExposed).toBe(false);
+  expect(await mountsOfDevice()).toEqual([]);
 });
 
 it('a link that appears right after the check is refused too', async () => {

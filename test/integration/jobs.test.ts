@@ -89,7 +89,8 @@ it('passes large binary files and output unchanged', async () => {
 
 it('reports a program that does not exist', async () => {
   const { code, errors } = await jobs.run(ctx, { name: 'one', command: ['no-such-program'] });
-  expect([code, errors.join()]).toEqual([127, expect.stringContaining('no-such-program')]);
+  expect(code).toBe(127);
+  expect(errors.join()).toEqual(expect.stringContaining('no-such-program'));
 });
 
 it('interrupts the program when the plugin closes the connection, and waits for its end', async () => {

@@ -119,11 +119,9 @@ it('a copy stops before the reserve of its pool, and leaves nothing', async () =
     await expect(copy()).rejects.toMatchObject({ code: 'no_space', message: /keeps 128/ });
     await waitFor('the copy is gone', () => unfinishedIn('ext4').length === 0);
   }
-  expect([await names(replica), host.read(replica), await pools.of(clone.pool).sizeOf(clone)]).toEqual([
-    ['a'],
-    'live',
-    null,
-  ]);
+  expect(await names(replica)).toEqual(['a']);
+  expect(host.read(replica)).toBe('live');
+  expect(await pools.of(clone.pool).sizeOf(clone)).toBeNull();
 });
 
 it('a list notices what another program has changed since the last one', async () => {
@@ -218,7 +216,8 @@ it('on btrfs, each copy has the attribute NOCOW if its source has, so that they 
   run('cp', '--reflink=never', host.fileOf(clone), join(pool, 'restored'));
   fs.renameSync(join(pool, 'restored'), host.fileOf(clone));
   run('chattr', '+C', pool);
-  expect([hasNoCow(host.fileOf(clone)), (await take(clone, 'b')).isCopy]).toEqual([false, false]);
+  expect(hasNoCow(host.fileOf(clone))).toBe(false);
+  expect((await take(clone, 'b')).isCopy).toBe(false);
 });
 
 it.each(['xfs', 'btrfs'])('on %s, a thick volume has all of its blocks for itself', async (pool) => {
@@ -352,9 +351,11 @@ it('a rollback that fails before its switch leaves nothing, and one that fails a
     hookFailPoints(null);
   };
   await failAt('before rollback switch');
-  expect([host.read(replica), fs.existsSync(dirname(fileOf(replica, 'kept')))]).toEqual(['live', false]);
+  expect(host.read(replica)).toBe('live');
+  expect(fs.existsSync(dirname(fileOf(replica, 'kept')))).toBe(false);
   await failAt('after rollback switch');
-  expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+  expect(host.read(replica)).toBe('old');
+  expect(readText(fileOf(replica, 'kept'))).toBe('live');
   expect(await rollBack(replica, 'a')).toBe(2);
 });
 
@@ -483,7 +484,8 @@ it.each([
     for (const flag of ['--freeze', '--unfreeze']) run('fsfreeze', flag, host.directoryOf(pool));
     expect(await snapshotsOf(replica).exchangeClaim(ctx, replica, 'a')).toBe(0);
     await exchange(replica, 'a');
-    expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+    expect(host.read(replica)).toBe('old');
+    expect(readText(fileOf(replica, 'kept'))).toBe('live');
     expect((await pools.of(replica.pool).claims.count(replica)).sharedBytes).toBe(sharedBytes);
   },
 );
@@ -499,10 +501,12 @@ it('an exchange on a disk without a free block keeps both versions, and needs on
   });
   run('sh', '-c', `fallocate -l 1G ${filler} 2>&1; cat /dev/zero 2>&1 >> ${filler}; sync -f ${filler}`);
   await expect(exchange(replica, 'a')).rejects.toMatchObject({ code: 'no_space' });
-  expect([host.read(replica), readText(fileOf(replica, 'a'))]).toEqual(['live', 'old']);
+  expect(host.read(replica)).toBe('live');
+  expect(readText(fileOf(replica, 'a'))).toBe('old');
   run('sh', '-c', `truncate -s -64K ${filler}; sync -f ${filler}`);
   await exchange(replica, 'a');
-  expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+  expect(host.read(replica)).toBe('old');
+  expect(readText(fileOf(replica, 'kept'))).toBe('live');
 });
 
 it('an exchange waits for a clone that copies its snapshot', async () => {

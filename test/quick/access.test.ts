@@ -182,7 +182,8 @@ it('an initiator rejects a false target that listens in place of a stopped one',
     'the initiator has tried 12 logins or has sent a command',
     () => count('login') >= 12 || count('command') > 0,
   );
-  expect([count('command'), count('redirected')]).toEqual([0, 0]);
+  expect(count('command')).toBe(0);
+  expect(count('redirected')).toBe(0);
   await falseTarget.stop();
   await host.ok('start', `openebs-target-${id}`);
   expect((await reading).stdout.trim()).toBe(before);

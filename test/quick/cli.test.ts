@@ -145,7 +145,10 @@ describe('doctor', () => {
     await createVolume(host, 'spare');
     const found = await checksOf(host);
     for (const [name, what] of found)
-      if (name !== 'disk') expect([name, what]).toEqual([name, expect.stringMatching(/^ok/)]);
+      if (name !== 'disk') {
+        expect(name).toEqual(name);
+        expect(what).toEqual(expect.stringMatching(/^ok/));
+      }
     expect(found.get('ports of etcd')).toBe("ok 23790 and 23791 are used by the plugin's etcd");
     expect(found.get('ports of volumes')).toMatch(/99[789] of 1000 free, [123] ports? used by volumes/);
     expect(found.get('disk')).toMatch(
@@ -180,10 +183,8 @@ test("the group of Docker's socket can look, and only root can change something"
   expect(doctor.stdout).toMatch(/^OK +admin socket .*^No check failed\. \d checks need root/ms);
   expect(doctor.stdout).toMatch(/^SKIP +ports of etcd +not checked/m);
   expect(completed.stdout).toBe('db\n:4\n');
-  expect([removal.code, removal.stderr]).toEqual([
-    3,
-    'this command needs root. Run:\n  sudo docker openebs volume rm --now web\n',
-  ]);
+  expect(removal.code).toBe(3);
+  expect(removal.stderr).toBe('this command needs root. Run:\n  sudo docker openebs volume rm --now web\n');
   expect(stranger.stderr).toMatch(
     /^no permission .* join the group docker .*\n {2}sudo docker openebs node ls\n$/,
   );

@@ -408,5 +408,6 @@ print(client.api.version()['ApiVersion'] != '', len(client.networks.list()))
 `;
   const { code, stdout, stderr } = await exec('python3', ['-c', program], {});
   expect(stderr).toBe('');
-  expect([code, stdout.trim().split('\n')]).toEqual([0, ['hello', "['from-python'] there", 'True 3']]);
+  expect(code).toBe(0);
+  expect(stdout.trim().split('\n')).toEqual(['hello', "['from-python'] there", 'True 3']);
 });

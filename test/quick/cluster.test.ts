@@ -64,7 +64,8 @@ test('hosts join a cluster with the token that cluster init prints, and then use
   expect((await runOk(c, 'node ls -q')).split('\n')).toHaveLength(3);
   // A purge on one host would remove the volumes of the whole cluster.
   const refused = await b.shell(`${repository}/plugin/release/uninstall.sh --purge`);
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('with 2 other host(s)')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('with 2 other host(s)'));
   await runOn(c, 'db', 'echo word > /data/word');
   expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
 });
@@ -77,7 +78,8 @@ test('a volume grows under its container on another host, and does not shrink', 
   expect(await mibIn(b, 'grows')).toBeGreaterThan(900);
   expect(await inside(b, 'grows', 'cat /data/note')).toBe('kept');
   const refused = await openebs(c, 'volume resize growing 500M');
-  expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('cannot shrink')]);
+  expect(refused.code).toBe(2);
+  expect(refused.stderr).toEqual(expect.stringContaining('cannot shrink'));
   await b.ok('rm', '-f', 'grows');
 });
 
@@ -263,7 +265,8 @@ test('a project moves to another host with its volume, and Compose then has noth
   await runOk(b, 'project move shop two');
   const id = await b.ok('inspect', '-f', '{{.Id}}', 'app');
   await compose('up -d');
-  expect([await inside(b, id, 'cat /data/note'), await project.containers()]).toEqual(['kept', '']);
+  expect(await inside(b, id, 'cat /data/note')).toBe('kept');
+  expect(await project.containers()).toBe('');
   await compose('down -v');
 });
 

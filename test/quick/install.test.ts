@@ -35,10 +35,8 @@ step('install.sh installs the plugin with the given settings, and volumes work',
 
 step('install.sh restores the previous settings if the plugin does not start with the new ones', async () => {
   const { code, stderr } = await sh('/var/lib/release/install.sh DEFAULT_SIZE=3X');
-  expect([code, stderr]).toEqual([
-    1,
-    expect.stringMatching(/DEFAULT_SIZE=3X.*The previous settings are restored/),
-  ]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringMatching(/DEFAULT_SIZE=3X.*The previous settings are restored/));
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
 
@@ -62,10 +60,8 @@ step(
     echo kept >'/var/lib/my files/note'
     mount --bind '/var/lib/my files' '/var/lib/openebs/pools/my files'`);
     const elsewhere = await sh('DOCKER_HOST=tcp://127.0.0.1:1 /var/lib/release/uninstall.sh --purge');
-    expect([elsewhere.code, elsewhere.stderr]).toEqual([
-      1,
-      expect.stringContaining('not the one on this host'),
-    ]);
+    expect(elsewhere.code).toBe(1);
+    expect(elsewhere.stderr).toEqual(expect.stringContaining('not the one on this host'));
     expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
     // The engine does not list the volumes of a disabled plugin.
     await host.ok('plugin', 'disable', '--force', 'openebs');

@@ -74,7 +74,8 @@ step(
     });
     await host.ok('plugin', 'rm', '-f', 'openebs');
     const { code, stderr } = await type(host, 'docker openebs status');
-    expect([code, stderr]).toEqual([3, expect.stringContaining('is not installed on this host')]);
+    expect(code).toBe(3);
+    expect(stderr).toEqual(expect.stringContaining('is not installed on this host'));
     const [, uninstall = ''] = /sudo (\S+uninstall\.sh)/.exec(stderr) ?? [];
     expect((await type(host, uninstall)).stderr).toContain('this host is in a cluster');
     await typeOk(host, `${uninstall} --force`);

@@ -138,6 +138,7 @@ export async function expectTransferred({ source, moved }: Move, snapshots: stri
 /** Waits until no sender or receiver runs. */
 export const expectNoJobs = () =>
   waitFor('the jobs of the keeper end', () => {
-    expect([host.hasJob('send'), host.hasJob('receive')]).toEqual([false, false]);
+    expect(host.hasJob('send')).toBe(false);
+    expect(host.hasJob('receive')).toBe(false);
     return true;
   });

@@ -47,10 +47,8 @@ describe('the npm packages in the plugin', () => {
 
   it('each have a checksum in package-lock.json', () => {
     for (const [name, entry] of production) {
-      expect([name, (entry as { integrity?: string }).integrity]).toEqual([
-        name,
-        expect.stringMatching(/^sha512-/),
-      ]);
+      expect(name).toEqual(name);
+      expect((entry as { integrity?: string }).integrity).toEqual(expect.stringMatching(/^sha512-/));
     }
   });
 

@@ -77,7 +77,8 @@ describe('the roles', () => {
       encoding: 'utf8',
     });
     rmSync(directory, { recursive: true });
-    expect([stdout, stderr]).toEqual([String(lines.length), '']);
+    expect(stdout).toEqual(String(lines.length));
+    expect(stderr).toBe('');
   });
 
   it.each([
@@ -101,7 +102,8 @@ describe('the roles', () => {
         encoding: 'utf8',
       },
     );
-    expect([stdout, stderr]).toEqual([expected, '']);
+    expect(stdout).toEqual(expected);
+    expect(stderr).toBe('');
   });
 
   it('detect connections to a port, also before a login is finished', async () => {
@@ -125,7 +127,9 @@ describe('the roles', () => {
     expect(connected()).toBe('0');
     const client = net.connect(port, '127.0.0.1');
     const [peer] = (await once(server, 'connection')) as [net.Socket];
-    expect([connected(), connected('127.0.0.2'), connected('::1')]).toEqual(['1', '0', '0']);
+    expect(connected()).toBe('1');
+    expect(connected('127.0.0.2')).toBe('0');
+    expect(connected('::1')).toBe('0');
     client.end();
     await once(peer.resume(), 'end');
     expect(connected()).toBe('1');
@@ -212,7 +216,8 @@ describe('the roles', () => {
       encoding: 'utf8',
     });
     rmSync(directory, { recursive: true });
-    expect([stdout, stderr]).toEqual([expected, '']);
+    expect(stdout).toEqual(expected);
+    expect(stderr).toBe('');
   });
 
   it('restart etcd only if its configuration has changed', () => {
@@ -243,7 +248,8 @@ describe('the roles', () => {
       },
     );
     rmSync(directory, { recursive: true });
-    expect([stdout, stderr]).toEqual(['spawned kept ended spawned starting', '']);
+    expect(stdout).toBe('spawned kept ended spawned starting');
+    expect(stderr).toBe('');
   });
 
   it('stop etcd and its gate together, and log few rejected connections', () => {
@@ -269,7 +275,8 @@ describe('the roles', () => {
         encoding: 'utf8',
       },
     );
-    expect([stdout, stderr]).toEqual(['2 192.0.2.1: 2  110', '']);
+    expect(stdout).toBe('2 192.0.2.1: 2  110');
+    expect(stderr).toBe('');
   });
 
   it('do not take an unauthenticated caller that connects while the target starts for the connection of another program', () => {
@@ -284,7 +291,8 @@ describe('the roles', () => {
     const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-e', program], {
       encoding: 'utf8',
     });
-    expect([stdout, stderr]).toEqual(['01', '']);
+    expect(stdout).toBe('01');
+    expect(stderr).toBe('');
   });
 
   it('report etcd as ready when it has a log, not when its port is open', () => {
@@ -304,7 +312,8 @@ describe('the roles', () => {
       ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program],
       { encoding: 'utf8' },
     );
-    expect([stdout, stderr]).toEqual(['starting ready', '']);
+    expect(stdout).toBe('starting ready');
+    expect(stderr).toBe('');
   });
 
   it('say why etcd has stopped if another program uses its port', () => {

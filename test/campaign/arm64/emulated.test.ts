@@ -102,7 +102,8 @@ describe('after a reboot with pages of 4 KiB', { timeout: 2 * EMULATED_MS }, () 
 
   test.for(volumes)('the volume has its data, and takes new data: $name', async ({ name }) => {
     const [before, written, after] = (await runOn(name, `${READ}; ${WRITE}; ${READ}`)).split('\n');
-    expect([before, after]).toEqual([checksums.get(name), written]);
+    expect(before).toEqual(checksums.get(name));
+    expect(after).toEqual(written);
   });
 
   test('the removal of the volumes deletes their data', async () => {

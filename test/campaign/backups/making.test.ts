@@ -98,10 +98,8 @@ test.skipIf(whyNoConda !== null)(
       openebs(host, 'backup create rotten --repo vault --yes'),
     );
     const { error, state } = await lastOperationEnded(host);
-    expect([state, error]).toEqual([
-      'failed',
-      expect.stringContaining('cannot read "/file": input/output error'),
-    ]);
+    expect(state).toBe('failed');
+    expect(error).toEqual(expect.stringContaining('cannot read "/file": input/output error'));
     // Each of the two runs has left a backup. The killed one has left no mark: only its number of files shows that it is incomplete.
     expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('3');
     expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');
@@ -145,7 +143,8 @@ test('a container with the labels dumps, stops and runs again', async () => {
   const startedAt = () => host.ok('inspect', '--format', '{{.State.StartedAt}}', 'app');
   const before = await startedAt();
   expect(await backUp(host, 'labeled')).toMatchObject({ notes: [] });
-  expect([await fileIn('labeled', 'dump'), await inside(host, 'app', 'ls /data')]).toEqual(['12', '']);
+  expect(await fileIn('labeled', 'dump')).toBe('12');
+  expect(await inside(host, 'app', 'ls /data')).toBe('');
   expect(await startedAt()).not.toBe(before);
   await startIdle(host, 'failing', 'labeled', `--label=${OFFEN}.exec-pre=exit 3`);
   expect((await openebs(host, 'backup create labeled')).stderr).toContain(

@@ -134,7 +134,8 @@ async function differences(directory: string): Promise<string[]> {
     capabilities: ['DAC_OVERRIDE', 'SYS_ADMIN'],
     onLine: (line) => lines.push(line),
   });
-  expect([code, errors]).toEqual([0, []]);
+  expect(code).toBe(0);
+  expect(errors).toEqual([]);
   return lines;
 }
 
@@ -307,10 +308,8 @@ describe.skipIf(whyNoConda !== null)('a server', () => {
     await expectRejectedLogin('s3', server);
     await server.stop();
     const { code, stderr } = await openebs(host, 'backup ls --repo s3');
-    expect([code, stderr]).toEqual([
-      1,
-      expect.stringMatching(/s3 is unreachable from host saver.*connection refused/),
-    ]);
+    expect(code).toBe(1);
+    expect(stderr).toEqual(expect.stringMatching(/s3 is unreachable from host saver.*connection refused/));
     const visible = `${await askAdmin(host, '/v1/records')} ${await openebsOk(host, 'events')} ${host.log()}`;
     expect(visible).toContain(server.url);
     for (const secret of [repository.password, server.credentials.secret!])

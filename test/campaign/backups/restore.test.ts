@@ -213,5 +213,6 @@ test('restores a volume that was full', async () => {
   );
   await openebsOk(host, 'backup create full --yes');
   for (const words of ['full', 'full --as refilled']) await openebsOk(host, `backup restore ${words}`);
-  expect([await runOn(host, 'full', sums), await runOn(host, 'refilled', sums)]).toEqual([before, before]);
+  expect(await runOn(host, 'full', sums)).toEqual(before);
+  expect(await runOn(host, 'refilled', sums)).toEqual(before);
 });

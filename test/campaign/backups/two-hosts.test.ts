@@ -52,7 +52,8 @@ test('a host without the directory of a repository can list it, and fails to bac
   await makeDirectoryPlace(web2);
   const remedy = `backup repo update disk --url ${place.url}`;
   const { code, stderr } = await openebs(web1, 'backup create of-web2 --repo disk --yes');
-  expect([code, stderr]).toEqual([1, expect.stringMatching(`root on host web2 has not allowed.*${remedy}`)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringMatching(`root on host web2 has not allowed.*${remedy}`));
   expect((await openebs(web2, remedy)).stderr).toMatch(/for host web2.*mount the same directory/);
   expect(await web2.shellOk(`ls -A ${place.url}`)).toBe('');
   await expectNoBackupRemains(web2);
@@ -127,10 +128,8 @@ test('a forged backup writes nothing unasked, and nothing into /etc', async () =
   const written = () => web1.shellOk('find /etc/cron.d /srv -mindepth 1');
 
   const unasked = await openebs(web1, 'backup restore --all --repo main');
-  expect([unasked.code, unasked.stderr]).toEqual([
-    2,
-    expect.stringMatching(/^\/srv\/shop\/compose.yaml +create[^]*add --yes/m),
-  ]);
+  expect(unasked.code).toBe(2);
+  expect(unasked.stderr).toEqual(expect.stringMatching(/^\/srv\/shop\/compose.yaml +create[^]*add --yes/m));
   expect(await written()).toBe('');
 
   const inTerminal = "script -qec 'docker openebs backup restore --project shop --repo main' /dev/null";
@@ -139,9 +138,7 @@ test('a forged backup writes nothing unasked, and nothing into /etc', async () =
   );
 
   const { code, stderr } = await openebs(web1, 'backup restore --all --repo main --yes');
-  expect([code, stderr]).toEqual([
-    1,
-    expect.stringContaining('/etc/cron.d/forged, but a backup may not write'),
-  ]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('/etc/cron.d/forged, but a backup may not write'));
   expect((await written()).trim().split('\n')).toEqual(['/srv/shop', '/srv/shop/compose.yaml']);
 });

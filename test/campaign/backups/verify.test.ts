@@ -64,12 +64,11 @@ test('damaged data fails a verification, and status, the list, the metrics and t
   expect(set).toMatchObject({ code: 0 });
   await overwrite(newPack, 100_000);
   const { code, stderr } = await verify();
-  expect([code, stderr]).toEqual([1, expect.stringContaining('repository main is damaged')]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('repository main is damaged'));
   const status = await openebs(host, 'status');
-  expect([status.code, status.stdout]).toEqual([
-    1,
-    expect.stringContaining('verification of its backup failed'),
-  ]);
+  expect(status.code).toBe(1);
+  expect(status.stdout).toEqual(expect.stringContaining('verification of its backup failed'));
   expect(await openebsOk(host, 'volume ls')).toMatch(/^db .* \d+ \w+ ago \(verification failed\)$/m);
   expect(await askAdmin(host, '/metrics')).toContain('openebs_volume_backup_failed{volume="db"} 1');
   expect(ntfy.output()).toContain(`/${TOPIC} high The verification of the backup of db has failed`);

@@ -98,7 +98,8 @@ test('install.sh finds the client beside its folder, and the host runs nothing o
     'the Ceph client is installed',
   );
   await runOn(host, 'local', 'true');
-  expect([await clientContainers(), await clientImages()]).toEqual(['', '']);
+  expect(await clientContainers()).toBe('');
+  expect(await clientImages()).toBe('');
   await ok(CREATE_POOL);
   await createVolume(host, 'db', { pool: 'ceph' });
   await runOn(host, 'db', 'echo kept >/data/note');
@@ -183,7 +184,8 @@ test('uninstall.sh refuses while a Ceph volume is in use, and later leaves its d
   await host.ok('rm', 'writer');
   await ok(`${RELEASE}/uninstall.sh`);
   expect(await host.ok('ps', '-aq', '--filter', 'label=openebs.role')).toBe('');
-  expect([await clientImages(), await host.loops()]).toEqual(['', []]);
+  expect(await clientImages()).toBe('');
+  expect(await host.loops()).toEqual([]);
   expect(await ceph.rbd('lock', 'ls', `openebs-${id}`)).toBe('');
 });
 
@@ -209,6 +211,7 @@ test('uninstall.sh --purge deletes nothing in Ceph, which a copy of this host ma
   await host.stopEngine();
   await host.startEngine();
   await host.ok('volume', 'create', 'mounted');
-  expect([await clientImages(), await host.loops()]).toEqual(['', []]);
+  expect(await clientImages()).toBe('');
+  expect(await host.loops()).toEqual([]);
   expect((await sh('ls /var/lib/openebs')).code).not.toBe(0);
 });

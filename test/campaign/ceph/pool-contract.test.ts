@@ -221,7 +221,8 @@ describe('only in Ceph', () => {
       progress: ignore,
     });
     await other.transfers.adopt(ctx, moved);
-    expect([await host.read(moved), await other.allocatedBytes(moved)]).toEqual(['a', 4 * MIB]);
+    expect(await host.read(moved)).toBe('a');
+    expect(await other.allocatedBytes(moved)).toEqual(4 * MIB);
   });
 
   it('a new process deletes the captures of the former one, but not those of another host', async () => {

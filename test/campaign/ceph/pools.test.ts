@@ -193,11 +193,13 @@ it('volumes without the option pool go to the default of the cluster, and keep t
   expectRefusal(await openebs(one, 'pool default absent'), 'no Ceph pool');
   expect(await poolOf('before')).toBe('default');
   await setDefault('ceph');
-  expect([await poolOf('before'), await poolOf('after')]).toEqual(['default', 'ceph']);
+  expect(await poolOf('before')).toBe('default');
+  expect(await poolOf('after')).toBe('ceph');
   await createVolume(two, 'near', { pool: 'default' });
   expect((await statusOf(two, 'near')).node).not.toBe('');
   await setDefault('default');
-  expect([await poolOf('after'), await poolOf('later')]).toEqual(['ceph', 'default']);
+  expect(await poolOf('after')).toBe('ceph');
+  expect(await poolOf('later')).toBe('default');
 });
 
 it('takes a new key while a volume is mounted, and shows no key anywhere', async () => {

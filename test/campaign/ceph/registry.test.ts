@@ -56,7 +56,8 @@ test('without the registry, pool create names the image and the remedy, and chan
   await registry.stop();
   const { code, stderr } = await type(host, CREATE_POOL);
   await restartRegistry();
-  expect([code, stderr]).toEqual([1, expect.stringContaining(`docker pull ${published}`)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining(`docker pull ${published}`));
   expect(await typeOk(host, 'docker openebs pool ls -q')).toBe('default\n');
 });
 
@@ -67,7 +68,8 @@ test('the plugin does not run another image that the registry has under that nam
     `tar -c /etc/passwd | docker import - ${published}; docker push ${published}; docker rmi ${published}`,
   );
   const { code, stderr } = await type(host, CREATE_POOL);
-  expect([code, stderr]).toEqual([1, expect.stringContaining('is not the one that was released')]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('is not the one that was released'));
   expect(await host.ok('ps', '-aq', '--filter', 'label=openebs.role=ceph')).toBe('');
   await typeOk(
     host,
@@ -79,7 +81,8 @@ test('the first pool pulls the client, and a reboot needs no registry', async ()
   await typeOk(host, CREATE_POOL);
   await createVolume(host, 'db', { pool: 'ceph' });
   await runOn(host, 'db', 'echo kept >/data/note; sync /data/note /data');
-  expect([await imageOf(host, 'openebs-ceph'), await clientImages()]).toEqual([image, [image]]);
+  expect(await imageOf(host, 'openebs-ceph')).toEqual(image);
+  expect(await clientImages()).toEqual([image]);
   await host.shellOk('sync -f /var/lib');
   await host.reboot();
   expect(await typeOk(host, 'docker openebs status')).toContain('(Ceph)');
@@ -88,7 +91,8 @@ test('the first pool pulls the client, and a reboot needs no registry', async ()
 
 test('install.sh does not replace it with a plugin that would have no client', async () => {
   const { code, stderr } = await type(host, `${repository}/build/release/*/install.sh`);
-  expect([code, stderr]).toEqual([1, expect.stringContaining('Ceph client')]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('Ceph client'));
 });
 
 test('a client that the user has pulled counts, as from a registry with a password', async () => {

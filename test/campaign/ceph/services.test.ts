@@ -60,7 +60,8 @@ afterEach(async () => {
     await host.shellOk('docker ps -a --format {{.Names}} | grep -v ^openebs- | xargs -r docker rm -f');
   await cleanUp(two);
   await emptyTrash(two);
-  expect([await ceph.rbd('ls'), await ceph.rbd('trash', 'ls', '--all')]).toEqual(['', '']);
+  expect(await ceph.rbd('ls')).toBe('');
+  expect(await ceph.rbd('trash', 'ls', '--all')).toBe('');
 });
 
 afterAll(async () => {
@@ -173,7 +174,8 @@ test('a volume in use is backed up, verified, and restored in place and under an
   await write('later');
   await openebsOk(one, 'backup verify db');
   await openebsOk(one, 'backup restore db --as copy');
-  expect([(await statusOf(two, 'copy')).pool, await runOn(two, 'copy', READ)]).toEqual(['ceph', 'saved']);
+  expect((await statusOf(two, 'copy')).pool).toBe('ceph');
+  expect(await runOn(two, 'copy', READ)).toBe('saved');
   await openebsOk(one, 'backup restore db --restart');
   expect(await inside(one, 'app', READ)).toBe('saved');
   expect(await readClone(`db@${(await snapshotNames()).join()}`)).toBe('later');
@@ -200,7 +202,8 @@ test('a volume in use moves into Ceph with its snapshots, and out of it to anoth
   await write('new');
   await openebsOk(one, 'volume move db two --pool default --restart');
   expect(await inside(one, 'app', `sha256sum --quiet -c /data/sum; ${READ}`)).toBe('new');
-  expect([(await statusOf(one, 'db')).access, await ceph.rbd('ls')]).toEqual(['iscsi', '']);
+  expect((await statusOf(one, 'db')).access).toBe('iscsi');
+  expect(await ceph.rbd('ls')).toBe('');
   expect(await readClone('db@first')).toBe('old');
 });
 
@@ -247,7 +250,8 @@ test('a host that loses Ceph in the middle of a move goes on using its volumes, 
     'the move has ended',
     async () => !(await askAdmin(two, '/v1/operations')).includes('"running"'),
   );
-  expect([(await statusOf(one, 'db')).pool, await inside(one, 'app', READ)]).toEqual(['ceph', 'later']);
+  expect((await statusOf(one, 'db')).pool).toBe('ceph');
+  expect(await inside(one, 'app', READ)).toBe('later');
 });
 
 test('a drained host keeps no Ceph volume, and its loss in the middle of a snapshot stops no service', async () => {

@@ -185,7 +185,8 @@ it('events that a host has while it is cut off arrive afterwards, once', async (
   await two.ok('network', 'create', 'during');
   await two.mend();
   await waitFor('the second event', () => count('during') > 0);
-  expect([count('before'), count('during')]).toEqual([1, 1]);
+  expect(count('before')).toBe(1);
+  expect(count('during')).toBe(1);
   await events.stop();
 });
 

@@ -122,7 +122,8 @@ if '${order}' == 'rename': api.remove_container(old['Id'])`;
       await docker(
         "docker container prune -f --filter 'label!=openebs.host=two' --filter 'label!=openebs.host=one'",
       );
-      expect([await hostsOf('name=stays'), await hostsOf('name=pruned')]).toEqual(['one', 'two']);
+      expect(await hostsOf('name=stays')).toBe('one');
+      expect(await hostsOf('name=pruned')).toBe('two');
       await docker('docker container prune -f --filter label=openebs.host=two');
       expect(await docker('docker run --rm --name pruned -v /var/lib/both:/data lab cat /data/f')).toBe(
         'two',
@@ -168,7 +169,8 @@ END`);
     await write(one, { db: { ...db, labels: { 'openebs.node': 'two' } }, web }, far);
     await one.shellOk(`echo of one > /var/lib/${project}/app.conf`);
     const { code, stderr } = await compose(one, 'up -d');
-    expect([code, stderr]).toEqual([1, expect.stringMatching(/host one has the file \S+app.conf/)]);
+    expect(code).toBe(1);
+    expect(stderr).toEqual(expect.stringMatching(/host one has the file \S+app.conf/));
     expect(await docker(`docker ps -aq --filter ${label}; docker network ls -q --filter ${label}`)).toBe('');
   });
 

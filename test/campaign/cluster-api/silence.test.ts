@@ -35,7 +35,9 @@ it.concurrent(
         docker(`docker ${command} silent`),
       ),
     );
-    expect([log, waited, attached]).toEqual(['begin\nend', '0', 'late']);
+    expect(log).toBe('begin\nend');
+    expect(waited).toBe('0');
+    expect(attached).toBe('late');
   },
   1_200_000,
 );

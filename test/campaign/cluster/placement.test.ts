@@ -74,7 +74,8 @@ const create = (host: LabHost, name: string, ...options: readonly string[]): Pro
 
 async function succeeds(creating: Promise<Result>): Promise<void> {
   const { code, stderr } = await creating;
-  expect([code, stderr]).toEqual([0, '']);
+  expect(code).toBe(0);
+  expect(stderr).toBe('');
 }
 
 test('a volume can be created on another host even if the plugin of that host is killed meanwhile', async () => {
@@ -172,7 +173,10 @@ test('parallel creates of one name for different hosts create one volume, and re
     const all = () =>
       Promise.all([create(one, 'db', 'node=two'), create(two, 'db', 'node=three'), create(three, 'db')]);
     await all();
-    for (const result of await all()) expect([result.code, result.stderr]).toEqual([0, '']);
+    for (const result of await all()) {
+      expect(result.code).toBe(0);
+      expect(result.stderr).toBe('');
+    }
     const { node } = await statusOf(one, 'db');
     for (const host of [two, three]) expect((await statusOf(host, 'db')).node).toBe(node);
     await runOn(one, 'db', 'echo x > /data/x');

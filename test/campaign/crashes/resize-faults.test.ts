@@ -118,7 +118,8 @@ test('a full pool refuses a resize under a writer, and accepts it when it has sp
   await writer.waitForPasses(1);
   const free = await fillPool('full');
   const refused = await openebs(other, 'volume resize full 600M');
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('pool full is full')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('pool full is full'));
   expect((await fileMib('full'))[0]).toBe(320);
   await untilGrown(other, 'full', 320);
   await writer.waitForPasses(1);
@@ -152,7 +153,8 @@ test('a thick volume frees the space that it has taken for a size that the pool 
   await fillPool('thick');
   await restart();
   const refused = await command;
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('cannot grow to 400 MiB')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('cannot grow to 400 MiB'));
   expect(await fileMib('thick')).toEqual([64, 64]);
   expect(await checkedMib(other, 'thick')).toBeLessThan(64);
 });
@@ -188,12 +190,14 @@ test('another host lists a resize, and cancels it only before the data grows', a
   expect(await openebs(other, `operation cancel ${id}`)).toMatchObject({ code: 0, stdout: `${id}\n` });
   await early.restart();
   const canceled = await early.command;
-  expect([canceled.code, canceled.stderr]).toEqual([1, expect.stringContaining('undo was canceled')]);
+  expect(canceled.code).toBe(1);
+  expect(canceled.stderr).toEqual(expect.stringContaining('undo was canceled'));
   expect((await fileMib('undo'))[0]).toBe(64);
 
   const late = await resizeUntil('before resize: extending the data', 'undo', '128M');
   const refused = await openebs(other, `operation cancel ${(await runningOperations())[0]!.id}`);
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('cannot be canceled')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('cannot be canceled'));
   await late.restart();
   expect(await late.command).toMatchObject({ code: 0 });
   await untilGrown(other, 'undo', 128);

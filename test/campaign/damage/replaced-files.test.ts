@@ -69,7 +69,8 @@ test('containers on the host with the data keep their files if disk.img is repla
     const remedy = await remedyFor('db');
     await inside(stores, 'user', `echo kept > /data/file${String(index)}; sync /data/file${String(index)}`);
     const refused = await tryOn(stores, 'db', 'true');
-    expect([refused.code === 0, refused.stderr]).toEqual([false, expect.stringContaining(remedy)]);
+    expect(refused.code === 0).toBe(false);
+    expect(refused.stderr).toEqual(expect.stringContaining(remedy));
     // The next plugin process must recognize the device, and a new container must not get the other file.
     if (index === 0) {
       await disablePlugin(stores);
@@ -77,7 +78,8 @@ test('containers on the host with the data keep their files if disk.img is repla
       expect(await remedyFor('db')).toBe(remedy);
     }
     const restarted = await stores.docker('restart', '-t', '0', 'user');
-    expect([restarted.code === 0, restarted.stderr]).toEqual([false, expect.stringContaining(remedy)]);
+    expect(restarted.code === 0).toBe(false);
+    expect(restarted.stderr).toEqual(expect.stringContaining(remedy));
     await stores.shellOk(remedy);
     await isWell('db');
     await stores.docker('start', 'user');

@@ -185,7 +185,8 @@ END
     const second = await imageId();
     await until('the standby has only the new image', async () => {
       const ids = (await keptImagesOn(two)).split('\n');
-      expect([ids.includes(first), ids.includes(second)]).toEqual([false, true]);
+      expect(ids.includes(first)).toBe(false);
+      expect(ids.includes(second)).toBe(true);
     });
     await untilStandby('site', 'two');
   });
@@ -220,10 +221,8 @@ END
       /^local \(container\) +one +none: volume plain is a local/m,
     );
     const status = await openebs(two, 'status');
-    expect([status.code, status.stdout]).toEqual([
-      1,
-      expect.stringMatching(/container near.*cannot fail over/),
-    ]);
+    expect(status.code).toBe(1);
+    expect(status.stdout).toEqual(expect.stringMatching(/container near.*cannot fail over/));
     expect(await askAdmin(two, '/metrics')).toMatch(/^openebs_projects_unprotected 11$/m);
     expect(await openebsOk(two, 'events --type project --action unprotected')).toContain(
       'container.writable',
@@ -309,7 +308,8 @@ END
     await one.ok('rm', 'twin');
     await remove(two, 'twin');
     await until('the standby has kept nothing', async () => {
-      expect([await bundlesOn(three), await keptImagesOn(three)]).toEqual(['', '']);
+      expect(await bundlesOn(three)).toBe('');
+      expect(await keptImagesOn(three)).toBe('');
     });
   });
 
@@ -413,7 +413,10 @@ END
     await inProject(one, 'docker compose down');
     await until('nothing is left', async () => {
       expect(await recordsOf(three, '/openebs/failovers/')).toEqual([]);
-      for (const host of hosts) expect([await bundlesOn(host), await keptImagesOn(host)]).toEqual(['', '']);
+      for (const host of hosts) {
+        expect(await bundlesOn(host)).toBe('');
+        expect(await keptImagesOn(host)).toBe('');
+      }
     });
   });
 });

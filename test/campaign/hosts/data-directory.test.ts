@@ -48,7 +48,8 @@ async function expectAppHasItsData(): Promise<void> {
 test('install.sh refuses a directory with other files, and installs nothing', async () => {
   await host.shellOk('touch /mnt/disk/photo');
   const { code, stderr } = await type(host, `${repository}/build/release/*/install.sh DATA_DIR=/mnt/disk/`);
-  expect([code, stderr]).toEqual([2, expect.stringContaining(`such as ${DATA}. Nothing was changed`)]);
+  expect(code).toBe(2);
+  expect(stderr).toEqual(expect.stringContaining(`such as ${DATA}. Nothing was changed`));
   expect(await host.ok('plugin', 'ls', '-q')).toBe('');
 });
 
@@ -66,13 +67,15 @@ test('a pool that the plugin mounts does not appear in the data directory', asyn
   await typeOk(host, 'docker openebs pool create fast --size 512M');
   await createVolume(host, 'quick', { size: '100M', pool: 'fast' });
   await runOn(host, 'quick', 'true');
-  expect([await volumesIn('/var/lib/openebs'), await volumesIn(DATA)]).toEqual(['2', '1']);
+  expect(await volumesIn('/var/lib/openebs')).toBe('2');
+  expect(await volumesIn(DATA)).toBe('1');
   await typeOk(host, 'docker openebs volume rm --now quick; docker openebs pool rm fast');
 });
 
 test('another directory is refused, because it would hide the data', async () => {
   const { code, stderr } = await type(host, 'docker openebs set DATA_DIR=/mnt/disk/other');
-  expect([code, stderr]).toEqual([2, expect.stringContaining('would hide')]);
+  expect(code).toBe(2);
+  expect(stderr).toEqual(expect.stringContaining('would hide'));
 });
 
 test('the data and the command are back after a boot that empties /var/lib, as on a NAS', async () => {

@@ -27,7 +27,8 @@ test('install.sh names each failed check, and installs nothing', async () => {
   await host.shellOk('mkdir /var/lib/openebs; mount -t tmpfs memory /var/lib/openebs');
   const { code, stderr } = await type(host, INSTALL_SH);
   await host.shellOk('umount /var/lib/openebs');
-  expect([code, stderr]).toEqual([1, expect.stringMatching(/FAIL FUSE[^]*modprobe fuse[^]*in memory/)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringMatching(/FAIL FUSE[^]*modprobe fuse[^]*in memory/));
   expect(await host.ok('plugin', 'ls', '-q')).toBe('');
 });
 
@@ -41,9 +42,11 @@ test('after an installation with a wrong value, the command names it, and correc
 
 test('after docker plugin install, the first volume and status say what the host lacks', async () => {
   const created = await host.docker('volume', 'create', '-d', 'openebs', 'db');
-  expect([created.code, created.stderr]).toEqual([1, expect.stringContaining('modprobe fuse')]);
+  expect(created.code).toBe(1);
+  expect(created.stderr).toEqual(expect.stringContaining('modprobe fuse'));
   const status = await type(host, '/var/lib/openebs-cli/docker-openebs status');
-  expect([status.code, status.stdout]).toEqual([1, expect.stringContaining('/dev/fuse is missing')]);
+  expect(status.code).toBe(1);
+  expect(status.stdout).toEqual(expect.stringContaining('/dev/fuse is missing'));
 });
 
 test("the line in the plugin's log is that of install.md, and gives the command", async () => {
@@ -72,15 +75,18 @@ test('docker plugin rm -f under a running container loses no data', async () => 
 
 test('set restores a setting with which the plugin does not start', async () => {
   const { code, stderr } = await type(host, 'docker openebs set REGISTER_COMMAND=maybe');
-  expect([code, stderr]).toEqual([1, expect.stringMatching(/The previous settings are restored[^]*"yes"/)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringMatching(/The previous settings are restored[^]*"yes"/));
 });
 
 test('a second installation, without the alias, waits and is reported until it is removed', async () => {
   await typeOk(host, INSTALL.replace('--alias openebs ', ''));
   const { code, stdout } = await type(host, 'docker openebs status');
-  expect([code, stdout]).toEqual([1, expect.stringContaining('is a second installation')]);
+  expect(code).toBe(1);
+  expect(stdout).toEqual(expect.stringContaining('is a second installation'));
   const created = await host.docker('volume', 'create', '-d', registryName, 'twice');
-  expect([created.code, created.stderr]).toEqual([1, expect.stringContaining('is installed twice')]);
+  expect(created.code).toBe(1);
+  expect(created.stderr).toEqual(expect.stringContaining('is installed twice'));
   await typeOk(host, /docker plugin rm .*/.exec(stdout)?.[0] ?? 'false');
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });

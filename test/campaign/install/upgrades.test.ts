@@ -80,7 +80,8 @@ test('uninstall.sh refuses while a volume is in use, and later removes everythin
   // The engine lists no volumes of a disabled plugin, but containers still use them.
   await host.ok('plugin', 'disable', '--force', 'openebs');
   const refused = await sh('/var/lib/release/uninstall.sh');
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('writer')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('writer'));
   await host.ok('plugin', 'enable', 'openebs');
   await writer.finish();
   await host.ok('rm', 'writer');

@@ -194,7 +194,8 @@ test.each(moving)(
     await runWithKills(kills(from, to), () => moveMember(from, to));
     await expectNothingLeft();
     const { members: now } = await formationOf(a);
-    expect([runsOneOf(to, now), runsOneOf(from, now)]).toEqual([true, false]);
+    expect(runsOneOf(to, now)).toBe(true);
+    expect(runsOneOf(from, now)).toBe(false);
   },
 );
 

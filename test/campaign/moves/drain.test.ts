@@ -42,10 +42,8 @@ test('a drain moves what is free, says what is left, goes on after a kill and a 
   await startIdle(old, 'app', 'db', '--stop-timeout', '0');
 
   const first = await openebs(stays, 'node drain old --move');
-  expect([first.code, first.stderr]).toEqual([
-    1,
-    expect.stringMatching(/still stores .*\n {2}db: .*app.*--restart/),
-  ]);
+  expect(first.code).toBe(1);
+  expect(first.stderr).toEqual(expect.stringMatching(/still stores .*\n {2}db: .*app.*--restart/));
   expect(await statusOf(stays, 'wiki')).toMatchObject({ host: 'stays' });
   expect(await snapshotsOf(stays, 'wiki')).toMatchObject([{ name: 'monday' }]);
 

@@ -75,11 +75,9 @@ async function untilOnlyOn(host: LabHost, name: string, pool = 'default'): Promi
   const isSettled = async () => {
     const { id } = await statusOf(other, name);
     const own = (await partsOn(host, id)).filter((part) => part !== `${pool}/snapshots-ID`);
-    expect([own, await partsOn(host === frail ? other : frail, id), await runningOperations()]).toEqual([
-      [`${pool}/ID`, 'openebs-target-ID'].sort(),
-      [],
-      [],
-    ]);
+    expect(own).toEqual([`${pool}/ID`, 'openebs-target-ID'].sort());
+    expect(await partsOn(host === frail ? other : frail, id)).toEqual([]);
+    expect(await runningOperations()).toEqual([]);
     expect(await openebsOk(other, `volume ls --filter node=${host.name} --filter pool=${pool} -q`)).toContain(
       name,
     );
@@ -117,10 +115,8 @@ test('a volume in use is refused, and moves there and back with --restart, with 
   await inside(frail, 'app', 'echo old > /data/note');
   await snapshotOk(frail, 'create db first --yes');
   const refused = await openebs(other, `volume move db ${other.name}`);
-  expect([refused.code, refused.stderr]).toEqual([
-    1,
-    expect.stringContaining(`in use by app on host ${frail.name}`),
-  ]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining(`in use by app on host ${frail.name}`));
   for (const [host, access] of [
     [other, 'iscsi'],
     [frail, 'direct'],
@@ -212,7 +208,8 @@ test('a move is canceled while its container is stopped, and a full pool refuses
     (await askAdmin(frail, '/v1/nodes')).includes('tiny'),
   );
   const refused = await openebs(other, `volume move kept ${other.name} --pool tiny --restart`);
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringMatching(/pool tiny (needs|is full)/)]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringMatching(/pool tiny (needs|is full)/));
   await untilOnlyOn(frail, 'kept');
   expect(await inside(frail, 'app', 'stat -c %s /data/big')).toBe(String(100 * 2 ** 20));
 });

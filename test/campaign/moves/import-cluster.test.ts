@@ -29,10 +29,8 @@ it('keeps the data of both hosts, and lets no host use it too early', { timeout:
   disarm(web1);
   await importing;
   expect(await runOnceReleased(web2, 'other', 'cat /data/file')).toBe('web1');
-  expect([await runOn(web1, 'db', 'cat /data/file'), await runOn(web2, 'db', 'cat /data/file')]).toEqual([
-    'web1',
-    'web2',
-  ]);
+  expect(await runOn(web1, 'db', 'cat /data/file')).toBe('web1');
+  expect(await runOn(web2, 'db', 'cat /data/file')).toBe('web2');
   await web1.ok('volume', 'rm', 'db');
   expect(await runOnceReleased(web1, 'db', 'cat /data/file')).toBe('web2');
 });

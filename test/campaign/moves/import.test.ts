@@ -93,8 +93,10 @@ it('leaves the original and its container alone if the files do not fit', async 
     'even a stopped one: app. Use --recreate',
   );
   const { code, stderr } = await openebs(host, 'volume import db --recreate -o size=16M');
-  expect([code, stderr]).toEqual([1, expect.stringContaining('do not fit into volume db (16 MiB)')]);
-  expect([await volumes(), await openebsOk(host, 'volume ls -q')]).toEqual(['db local', '']);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('do not fit into volume db (16 MiB)'));
+  expect(await volumes()).toBe('db local');
+  expect(await openebsOk(host, 'volume ls -q')).toBe('');
   expect(await host.ok('inspect', '-f', '{{.Id}} {{.State.Running}}', 'app')).toBe(`${id} true`);
 });
 
@@ -178,14 +180,16 @@ it.for(['1', '2.40.1', '5.5.1'])(
     ${compose} exec -T web sh -c 'echo photo > /data/file'`);
 
     const { code, stdout, stderr } = await openebs(host, typed('project import'));
-    expect([code, stderr]).toEqual([0, expect.stringMatching(/volume [0-9a-f]{64} stays local/)]);
+    expect(code).toBe(0);
+    expect(stderr).toEqual(expect.stringMatching(/volume [0-9a-f]{64} stays local/));
     expect(stdout).toContain('db: { name: shop_db, external: true }');
     const containers = await shop.containers();
     const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
     const upChangesNothing = async () => {
       const printed = await shop.run(`${compose} up -d ${version === '1' ? '' : '--yes'}`);
       expect(printed).not.toMatch(/recreat|match|not created by/i);
-      expect([await shop.containers(), await shop.run(read)]).toEqual([containers, 'orders\ncache\nphoto']);
+      expect(await shop.containers()).toEqual(containers);
+      expect(await shop.run(read)).toBe('orders\ncache\nphoto');
     };
     await upChangesNothing();
     if (secrets) expect(await shop.run(`${compose} exec -T db cat /run/secrets/word`)).toBe('secret');
@@ -230,16 +234,12 @@ async function lastImport(): Promise<string> {
 }
 
 async function expectImported(): Promise<void> {
-  expect([await lastImport(), await volumes()]).toEqual([
-    'succeeded',
-    'db openebs:latest\ndb-original local',
-  ]);
+  expect(await lastImport()).toBe('succeeded');
+  expect(await volumes()).toBe('db openebs:latest\ndb-original local');
   const format = '{{.State.Running}} {{.HostConfig.RestartPolicy.Name}} {{range .Mounts}}{{.Driver}}{{end}}';
   expect(await host.ok('inspect', '-f', format, 'app')).toBe('true always openebs:latest');
-  expect([
-    await inside(host, 'app', 'cat /data/file'),
-    await runOn(host, 'db-original', 'cat /data/file'),
-  ]).toEqual(['orders', 'orders']);
+  expect(await inside(host, 'app', 'cat /data/file')).toBe('orders');
+  expect(await runOn(host, 'db-original', 'cat /data/file')).toBe('orders');
   await waitFor('the container has started', async () => (await host.ok('logs', 'app')) !== '');
   const starts = Number(await runOn(host, 'db-original', 'wc -l < /data/starts'));
   expect(Number(await inside(host, 'app', 'wc -l < /data/starts'))).toBe(starts + 1);
@@ -352,7 +352,8 @@ it('lets no container start while the original is aside, and puts it back after 
   const id = (await openebsOk(host, 'operation ls -q')).trim().split('\n').at(-1)!;
   await openebsOk(host, `operation cancel ${id}`);
   disarm(host);
-  expect([await lastImport(), await volumes()]).toEqual(['canceled', 'db local']);
+  expect(await lastImport()).toBe('canceled');
+  expect(await volumes()).toBe('db local');
   expect(await inside(host, 'app', 'cat /data/file')).toBe('orders');
   expect(await host.ok('inspect', '-f', '{{.HostConfig.RestartPolicy.Name}}', 'app')).toBe('always');
 });

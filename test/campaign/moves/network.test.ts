@@ -129,10 +129,8 @@ test('the container runs again if a firewall comes between two hosts that both s
   disarm(one);
   const { code, stderr } = await moving;
   await one.shellOk(`iptables -w -D ${rule}`);
-  expect([code, stderr]).toEqual([
-    1,
-    expect.stringContaining('keeps failing, so volume db stays where it is'),
-  ]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('keeps failing, so volume db stays where it is'));
   await expectOnlyOn(one, 'firewall');
 });
 

@@ -68,7 +68,8 @@ const untilNothingRuns = (host: LabHost) =>
 /** Checks that one host runs the project with all its rows, and that the other has nothing of it. */
 async function expectOnlyOn(host: LabHost): Promise<void> {
   const other = host === one ? two : one;
-  expect([(await containersOn(host)).split('\n').length, await containersOn(other, '-a')]).toEqual([2, '']);
+  expect((await containersOn(host)).split('\n').length).toBe(2);
+  expect(await containersOn(other, '-a')).toBe('');
   expect(await other.ok('network', 'ls', '-q', '-f', 'name=shop')).toBe('');
   expect(await inside(host, 'shop-db-1', `${PRINT_GAPS}; cat /run/secrets/token; echo $WORD`)).toBe(
     'secret-word',
@@ -108,7 +109,8 @@ withCompose('a taken port is refused while the project runs', async () => {
   const before = await containersOn(one);
   await two.ok('run', '-d', '--name', 'taker', '-p', '8080:80', 'lab', 'sleep', '1000');
   const { code, stderr } = await move(one, two);
-  expect([code, stderr]).toEqual([1, expect.stringContaining('port 8080/tcp is in use on host two')]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('port 8080/tcp is in use on host two'));
   expect((await openebs(two, 'project move shop two')).stderr).toContain('run the command on host one');
   expect(await containersOn(one)).toBe(before);
   await two.ok('rm', '-f', 'taker');
@@ -128,7 +130,8 @@ withCompose(
     const before = await containersOn(two);
     await inProject(one, `DOCKER_HOST=${clusterSocket} docker compose up -d`);
     await inProject(two, 'docker compose up -d');
-    expect([await containersOn(two), await containersOn(one, '-a')]).toEqual([before, '']);
+    expect(await containersOn(two)).toEqual(before);
+    expect(await containersOn(one, '-a')).toBe('');
     expect(await openebsOk(one, 'project ls -q')).toBe('');
     await inside(two, 'shop-db-1', 'touch /data/later');
     await inProject(two, 'docker openebs project rollback shop good');
@@ -143,7 +146,8 @@ withCompose('a project that does not start there runs here again, in the same co
   expect(stderr).toMatch(
     /does not start on host one: container shop-web-1 has exited with code 1\n.*runs on host two again/,
   );
-  expect([code, await containersOn(two)]).toEqual([1, before]);
+  expect(code).toBe(1);
+  expect(await containersOn(two)).toEqual(before);
   await expectOnlyOn(two);
   await inside(two, 'shop-db-1', 'rm /data/refused');
   expect(stderr).toContain('bring the data back with "docker openebs project move shop two"');
@@ -233,7 +237,8 @@ withCompose('snapshots go along although the new host cannot write the Compose f
   const { code, stderr } = await openebs(one, 'project move chat two');
   await two.shellOk('umount /var/lib/sites/chat');
   await openebsOk(two, 'project rollback chat good');
-  expect([code, stderr]).toEqual([1, expect.stringMatching(/runs on host two.*compose\.yaml/)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringMatching(/runs on host two.*compose\.yaml/));
 });
 
 withCompose('a project keeps running on the new host while the old one cannot write', async () => {
@@ -271,5 +276,6 @@ withCompose('a drain fails if a container that it has stopped does not start', a
   await startIdle(one, 'logger', 'logs', '--stop-timeout=0', '--mount=type=bind,src=/var/lib/gone,dst=/gone');
   await one.shellOk('rmdir /var/lib/gone');
   const { code, stderr } = await openebs(one, 'node drain one --move --restart');
-  expect([code, stderr]).toEqual([1, expect.stringContaining('container logger does not run')]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining('container logger does not run'));
 });

@@ -61,7 +61,8 @@ it('the last pass keeps writers away while it reads, and reads back past the pag
   await pullThrough(move, (_piece, before) => {
     if (before === 0) during = tryLock();
   });
-  expect([during, tryLock()]).toEqual(['locked', '']);
+  expect(during).toBe('locked');
+  expect(tryLock()).toBe('');
   // A read through the page cache would have left the file there.
   const received = join(host.directoryOf('ext4'), 'incoming-v111111111/data/disk.img');
   expect(run('fincore', '--noheadings', '--raw', '--output', 'PAGES', received)).toBe('0');

@@ -88,6 +88,9 @@ test.runIf(process.arch === 'x64')(
     });
     const results = Array.from(stdout.matchAll(/^result: (\d+)/gm), ([, text]) => Number(text));
     const [before = 0, waits, after = 0, exitCode] = results;
-    expect([before < 128, waits, after > 900, exitCode], stdout).toEqual([true, 0, true, 0]);
+    expect(before < 128, stdout).toBe(true);
+    expect(waits, stdout).toBe(0);
+    expect(after > 900, stdout).toBe(true);
+    expect(exitCode, stdout).toBe(0);
   },
 );

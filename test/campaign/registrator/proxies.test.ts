@@ -94,7 +94,8 @@ async function startProxies(domain: string): Promise<void> {
 /** Runs the page's `docker run`, with a web server that answers with its name instead of nginx. */
 async function startReplica({ host, page }: Site, name: string, ...options: string[]): Promise<void> {
   const [docker, ...args] = blockOf(page, 'docker run').trim().split(' ');
-  expect([docker, args.pop()]).toEqual(['docker', 'nginx']);
+  expect(docker).toBe('docker');
+  expect(args.pop()).toBe('nginx');
   await host.ok(...args, '--name', name, ...options, ...webServer(name));
 }
 

@@ -168,7 +168,8 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     await serve('www', 80, '', [...routeOf('www', 9999), ...redirect]);
     await untilAnswer('outpost', /^outpost 200/);
     await untilAnswer('www', /302$/);
-    expect([await problemsOf('container www'), await problemsOf('container www', back)]).toEqual(['', '']);
+    expect(await problemsOf('container www')).toBe('');
+    expect(await problemsOf('container www', back)).toBe('');
   });
 
   it('says why a container on an internal network has no route', async () => {

@@ -171,8 +171,10 @@ it('the files of all hosts follow containers that start, stop, die and change th
       );
       lagsMs.push(performance.now() - startMs);
       await sleep(random.below(300));
-      for (const reader of hosts)
-        expect([serversOn(reader, RULE).includes(url), refusalsOf(fileOn(reader))]).toEqual([isServing, []]);
+      for (const reader of hosts) {
+        expect(serversOn(reader, RULE).includes(url)).toEqual(isServing);
+        expect(refusalsOf(fileOn(reader))).toEqual([]);
+      }
     };
     await startServer(host, port);
     await change(['start', name], true);

@@ -193,6 +193,7 @@ describe.skipIf(whyNoConda !== null)('the weekly check', () => {
   test('fails for a list that it cannot read', async () => {
     writeFileSync(sbomOf('cut'), readFileSync(sbomOf('plugin')).subarray(0, 2000));
     const { code, stderr } = await checkFixes([], [sbomOf('cut')]);
-    expect([code, stderr]).toEqual([1, expect.stringContaining('grype cannot scan')]);
+    expect(code).toBe(1);
+    expect(stderr).toEqual(expect.stringContaining('grype cannot scan'));
   });
 });

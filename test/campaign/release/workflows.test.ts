@@ -32,5 +32,6 @@ test.each([
   [`v${version}`, 'unreleased', 'no dated section'],
 ])('the release of %s (%s) fails', async (tag, date, message) => {
   const { code, stderr } = await notesOf(tag, date);
-  expect([code, stderr]).toEqual([1, expect.stringContaining(message)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining(message));
 });

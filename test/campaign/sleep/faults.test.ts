@@ -106,7 +106,8 @@ test('a VSM stays awake for a host that is idle and cut off', async () => {
   await uses.cut();
   try {
     await untilAlive(stores, 2);
-    expect([await targetsOf(stores, 'db'), await startedAt()]).toEqual(['openebs-target running', before]);
+    expect(await targetsOf(stores, 'db')).toBe('openebs-target running');
+    expect(await startedAt()).toEqual(before);
   } finally {
     await uses.mend();
   }

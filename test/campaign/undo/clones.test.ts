@@ -25,7 +25,8 @@ test.each(['ext4', 'xfs'])('a clone of a mounted %s works beside it, and outlive
   await clone(other, 'copy', `from=${fs}`);
   await inside(storing, 'app', 'echo two > /data/v');
   expect(await runOn(storing, 'copy', 'cat /data/v; echo three > /data/v')).toBe('one');
-  expect([await inside(storing, 'app', 'cat /data/v'), await snapshotsOf(other, fs)]).toEqual(['two', []]);
+  expect(await inside(storing, 'app', 'cat /data/v')).toBe('two');
+  expect(await snapshotsOf(other, fs)).toEqual([]);
   await storing.ok('rm', '-f', 'app');
   await openebsOk(other, `volume rm --now ${fs}`);
   expect(await runOn(other, 'copy', 'cat /data/v')).toBe('three');

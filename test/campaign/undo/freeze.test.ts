@@ -239,7 +239,8 @@ test('a plugin that is killed at each step leaves one clean snapshot, and the wr
       'no operation runs',
       async () => !(await openebs(host, 'operation ls')).stdout.includes('running'),
     );
-    expect([point, (await snapshotsOf(host, 'db')).length]).toEqual([point, index + 2]);
+    expect(point).toEqual(point);
+    expect((await snapshotsOf(host, 'db')).length).toEqual(index + 2);
     await expectCleanExt4(host, `db@${name}`);
   }
   await writer.finish();

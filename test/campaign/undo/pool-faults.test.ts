@@ -216,10 +216,8 @@ it('a deletion returns while the keeper still erases, which it finishes in the b
   await pools.of(replica.pool).snapshots.delete(ctx, replica, 'a');
   await waitFor('the keeper erases', () => host.hasJob('erase'));
   try {
-    expect([await pools.of(replica.pool).snapshots.list(replica), unfinishedIn('slow').length]).toEqual([
-      [],
-      1,
-    ]);
+    expect(await pools.of(replica.pool).snapshots.list(replica)).toEqual([]);
+    expect(unfinishedIn('slow').length).toBe(1);
   } finally {
     run('fsfreeze', '-u', host.directoryOf('slow'));
   }

@@ -128,7 +128,8 @@ test('an image takes its space at once, keeps it, grows in use, and goes when it
   await host.shellOk(`rm ${STATE}/pools/fast/mine`);
   expect(await refusalOf(`pool rm fast 3<${STATE}/pools/fast`)).toContain('a program uses pool fast');
   await ok('pool rm fast');
-  expect([await images(), await poolNamed('fast')]).toEqual(['', undefined]);
+  expect(await images()).toBe('');
+  expect(await poolNamed('fast')).toBeUndefined();
 });
 
 test('an image that somebody has put back is mounted, and never replaced', async () => {
@@ -166,7 +167,8 @@ test('bad requests change nothing', async () => {
   };
   for (const [words, text] of Object.entries(refusals))
     expect(await refusalOf(`pool ${words}`)).toContain(text);
-  expect([await images(), (await pools()).map(({ name }) => name)]).toEqual(['', ['default']]);
+  expect(await images()).toBe('');
+  expect((await pools()).map(({ name }) => name)).toEqual(['default']);
 });
 
 test('a pool that cannot be mounted is not created, and leaves its device blank', async () => {
@@ -174,7 +176,8 @@ test('a pool that cannot be mounted is not created, and leaves its device blank'
   for (const medium of ['--size 600M', `--device ${disk.device}`]) {
     arm(host, { action: 'error', point: 'before pool mount' });
     expect(await refusalOf(`pool create fast ${medium}`)).toContain('failed on purpose');
-    expect([await images(), await poolNamed('fast')]).toEqual(['', undefined]);
+    expect(await images()).toBe('');
+    expect(await poolNamed('fast')).toBeUndefined();
   }
   expect(await execOk('sh', ['-c', 'blkid -p "$0" || true', disk.file])).toBe('');
   await ok(`pool create fast --device ${disk.device}`);
@@ -192,7 +195,8 @@ test('a device that holds anything or is in use is refused, and stays as it is',
     const disk = await Disk.connect(`held${String(index)}`, prepare);
     const before = await disk.checksum();
     const refusal = await refusalOf(`pool create disk --device ${disk.device}`);
-    expect([refusal, await disk.checksum()]).toEqual([expect.stringContaining(`it holds ${what}`), before]);
+    expect(refusal).toEqual(expect.stringContaining(`it holds ${what}`));
+    expect(await disk.checksum()).toEqual(before);
     if (what !== 'ext4') continue;
     await host.shellOk(`mkdir -p /run/disk; mount ${disk.device} /run/disk`);
     expect(await refusalOf(`pool create disk --device ${disk.device}`)).toContain('is mounted');

@@ -47,7 +47,8 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   const untouched = await states();
   const refused = await up(2, '0s');
   expect(refused.stdout).toContain('could not write to shop_data for about');
-  expect([refused.code, await states()]).toEqual([1, untouched]);
+  expect(refused.code).toBe(1);
+  expect(await states()).toEqual(untouched);
   expect((await up(2, '0s', '--force-recreate')).stdout).toContain('took snapshot');
   await inDb('echo new > /data/word');
   expect((await up(3)).stdout).toMatch(/cannot write for about[^]*took snapshot/);
@@ -61,7 +62,8 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   await leave(215);
   const before = await states();
   expect((await up(5)).stdout).toContain(`docker openebs project rm shop ${good}`);
-  expect([await states(), await snapshots()]).toEqual([before, [good]]);
+  expect(await states()).toEqual(before);
+  expect(await snapshots()).toEqual([good]);
   await host.shellOk(`rm ${POOL}/filler; sync -f ${POOL}`);
 
   arm(host, { action: 'wait', point: 'after rollback: preparing the data' });
@@ -74,7 +76,8 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   await shop.run(`docker openebs operation cancel ${id}`);
   disarm(host);
   expect((await canceled).stdout).toContain('was canceled');
-  expect([await states(), await inDb('cat /data/word')]).toEqual([before, 'new']);
+  expect(await states()).toEqual(before);
+  expect(await inDb('cat /data/word')).toBe('new');
 
   await shop.run('docker openebs project rollback shop');
   expect(await inDb('cat /data/word')).toBe('old');

@@ -80,10 +80,8 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
   it('is rolled back although a prune takes all that it can', async () => {
     const result = await meanwhile('docker openebs project rollback shop good', () => shop.run(PRUNE_ALL));
     expect(result).toMatchObject({ code: 0 });
-    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
-      'true always',
-      'old\nkept',
-    ]);
+    expect(await stateOfDb()).toBe('true always');
+    expect(await inDb('cat /data/word /cache/word')).toBe('old\nkept');
   });
 
   it('runs once after an update during whose snapshot a prune has removed it', async () => {
@@ -91,16 +89,15 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
     await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
     await untilIdle();
     expect((await shop.containers()).split('\n')).toHaveLength(1);
-    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
-      'true always',
-      'new\nkept',
-    ]);
+    expect(await stateOfDb()).toBe('true always');
+    expect(await inDb('cat /data/word /cache/word')).toBe('new\nkept');
   });
 
   it('stays away after "compose down"', async () => {
     const rollback = 'docker openebs snapshot rollback --restart shop_data@good';
     const { code, stdout } = await meanwhile(rollback, () => shop.run('docker compose down'));
-    expect([code, stdout]).toEqual([0, expect.stringContaining('shop-db-1 meanwhile, so it stays removed')]);
+    expect(code).toBe(0);
+    expect(stdout).toEqual(expect.stringContaining('shop-db-1 meanwhile, so it stays removed'));
     expect(await shop.containers()).toBe('');
   });
 
@@ -112,9 +109,7 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
     await host.reboot();
     await shop.run(PRUNE_ALL);
     await untilIdle();
-    expect([await stateOfDb(), await inDb('cat /data/word /cache/word')]).toEqual([
-      'true always',
-      'old\nkept',
-    ]);
+    expect(await stateOfDb()).toBe('true always');
+    expect(await inDb('cat /data/word /cache/word')).toBe('old\nkept');
   });
 });

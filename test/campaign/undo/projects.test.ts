@@ -158,7 +158,8 @@ it.for(['1', '2.40.1', '5.5.1'])(
     const [, undo = ''] =
       /to return to it: (.*)/.exec(await shop.run('docker openebs project rollback shop')) ?? [];
     expect(await inspectAll()).toEqual(before);
-    expect([await readData(), shop.read('.env')]).toEqual(['old old', 'WORD=old\n']);
+    expect(await readData()).toBe('old old');
+    expect(shop.read('.env')).toBe('WORD=old\n');
     expect(await inService('web', 'cat /settings')).toBe('WORD=old');
     expect(statSync(join(shop.directory, '.env')).uid).toBe(1234);
     expect(existsSync(join(shop.directory, 'docker-compose.override.yml'))).toBe(false);
@@ -169,7 +170,8 @@ it.for(['1', '2.40.1', '5.5.1'])(
 
     await shop.run(undo);
     expect(await inspectAll()).toEqual(after);
-    expect([await readData(), shop.read('.env')]).toEqual(['new new', 'WORD=new\n']);
+    expect(await readData()).toBe('new new');
+    expect(shop.read('.env')).toBe('WORD=new\n');
 
     await shop.run(`${compose} down -v`);
     rmSync(join(shop.directory, 'docker-compose.yml'));
@@ -200,7 +202,8 @@ it.for(['2.40.1', '5.5.1'])(
     arm(host, { action: 'error', point: 'before project snapshot: taking the snapshot of the volumes' });
     const failed = await shop.try(up);
     expect(failed.stdout).toContain('no snapshot before the update: failed on purpose');
-    expect([failed.code, await inspectAll()]).toEqual([1, before]);
+    expect(failed.code).toBe(1);
+    expect(await inspectAll()).toEqual(before);
 
     await pull();
     shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab', depends_on: ['undo'] } }));
@@ -210,7 +213,8 @@ it.for(['2.40.1', '5.5.1'])(
     await writeData('new');
     await shop.run('docker openebs project rollback shop');
     expect(await inspectAll()).toEqual(before);
-    expect([await readData(), shop.read('db.env')]).toEqual(['old old', 'PASSWORD=top-secret\n']);
+    expect(await readData()).toBe('old old');
+    expect(shop.read('db.env')).toBe('PASSWORD=top-secret\n');
     expect(await inService('db', 'cat /run/secrets/word; stat -c :%u /run/secrets/word')).toBe('old:1234');
     const containers = await shop.containers();
     expect(await shop.run(up)).toContain('nothing changes');
@@ -224,7 +228,8 @@ it.for(['2.40.1', '5.5.1'])(
       '"docker compose up -d" creates them',
     );
     await shop.run(up);
-    expect([await readData(), await inService('db', 'echo $WORD')]).toEqual(['old old', 'old']);
+    expect(await readData()).toBe('old old');
+    expect(await inService('db', 'echo $WORD')).toBe('old');
 
     shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab' } }));
     shop.write('.env', 'WORD=fourth\n');
@@ -255,11 +260,9 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   for (const point of ['after child has begun', 'after a container was recreated'] as const) {
     await update();
     await killAt(host, point, rollBack);
-    expect([await inspectAll(), await readData(), shop.read('.env')]).toEqual([
-      before,
-      'old old',
-      'WORD=old\n',
-    ]);
+    expect(await inspectAll()).toEqual(before);
+    expect(await readData()).toBe('old old');
+    expect(shop.read('.env')).toBe('WORD=old\n');
   }
 
   await update();
@@ -267,11 +270,9 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
   await command.stop();
   await rollBack();
-  expect([await inspectAll(), await readData(), shop.read('.env')]).toEqual([
-    before,
-    'old old',
-    'WORD=old\n',
-  ]);
+  expect(await inspectAll()).toEqual(before);
+  expect(await readData()).toBe('old old');
+  expect(shop.read('.env')).toBe('WORD=old\n');
 
   await update();
   arm(host, { action: 'wait', point: 'before project rollback: restoring the containers' });
@@ -284,7 +285,8 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   expect(await shop.run('docker ps -q --filter label=com.docker.compose.project=shop')).toBe('');
   disarm(host);
   await interrupted;
-  expect([await inspectAll(), await readData()]).toEqual([before, 'old old']);
+  expect(await inspectAll()).toEqual(before);
+  expect(await readData()).toBe('old old');
 }, 900_000);
 
 /** Returns the first command in the output that begins with these words. */
@@ -359,7 +361,8 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   expect(await shop.run(advised(status.stdout, 'docker openebs project rollback'))).not.toContain(
     'rolled back volume',
   );
-  expect([shop.read('.env'), await inService('db', 'cat /data/word')]).toEqual(['WORD=old\n', 'since']);
+  expect(shop.read('.env')).toBe('WORD=old\n');
+  expect(await inService('db', 'cat /data/word')).toBe('since');
   expect((await shop.try('docker openebs status')).stdout).not.toContain('project shop');
 
   expect((await shop.try('docker openebs snapshot rm shop_data@good')).stdout).toContain(

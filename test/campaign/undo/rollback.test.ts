@@ -62,11 +62,13 @@ test('names the containers on another host, restarts only those that ran, and ca
 
   const refused = await openebs(storing, 'snapshot rollback db@first');
   expect(refused.stderr).toContain('volume db is in use by app on host rollback-other');
-  expect([refused.code, await inside(other, 'app', 'cat /data/v')]).toEqual([1, 'new']);
+  expect(refused.code).toBe(1);
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('new');
 
   await inside(other, 'app', 'echo newest > /data/v');
   const printed = await openebsOk(storing, 'snapshot rollback db@first --restart');
-  expect([await inside(other, 'app', 'cat /data/v'), await untouched()]).toEqual(['old', before]);
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
+  expect(await untouched()).toEqual(before);
   expect(await statusOf(other, 'db')).toMatchObject({ state: 'ready', error: '', mountsHere: 1 });
 
   const [kept = ''] = /db@before-rollback-[\d-]+/.exec(printed) ?? [];
@@ -185,7 +187,8 @@ test('exits with 1, and keeps a problem in the status, if a prune takes a contai
   const command = openebs(storing, 'snapshot rollback gone@first --restart');
   const { code, stderr } = await whileSuspended(storing, command, `${removePins}; ${PRUNE_ALL}`);
   const problem = 'container app does not run: it was removed, and so was its image prunable';
-  expect([code, stderr]).toEqual([1, expect.stringContaining(problem)]);
+  expect(code).toBe(1);
+  expect(stderr).toEqual(expect.stringContaining(problem));
   const status = async () => (await openebs(storing, 'status')).stdout.replaceAll(/\s+/g, ' ');
   expect(await status()).toContain(problem);
   await storing.shellOk('rm /var/lib/openebs/suspensions/*.json');

@@ -127,7 +127,8 @@ test('a volume changes between direct and iSCSI access only when no container us
   expect(await accessOf('db')).toBe('direct');
   await host.ok('rm', '-f', 'first', 'second');
   await startIdle(host, 'third', 'db');
-  expect([await accessOf('db'), await inside(host, 'third', 'cat /data/note')]).toEqual(['iscsi', 'kept']);
+  expect(await accessOf('db')).toBe('iscsi');
+  expect(await inside(host, 'third', 'cat /data/note')).toBe('kept');
   await disablePlugin(host);
   await host.ok('plugin', 'set', 'openebs', 'ACCESS=auto');
   await host.ok('plugin', 'enable', 'openebs');

@@ -67,7 +67,9 @@ describe.each(['ext4', 'xfs'])('%s', (fs) => {
       expect(Number(await runOn(using, name, PRINT_MIB))).toBeGreaterThan(900);
       await verifyWritten(using, name);
       const status = await statusOf(using, name);
-      expect([status.size, status.error, status.resize]).toEqual(['1 GiB', '', undefined]);
+      expect(status.size).toBe('1 GiB');
+      expect(status.error).toBe('');
+      expect(status.resize).toBeUndefined();
       await expectNoGrower(using);
     });
 
@@ -113,7 +115,8 @@ test('a thick volume takes its new space at once, and keeps its size if the pool
   await resize(other, 'thick', '200M');
   await waitFor('it has all of its space', async () => (await allocatedBytes(file)) >= 200 * MIB);
   const refused = await openebs(other, 'volume resize thick 100G');
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('provision=thick needs')]);
+  expect(refused.code).toBe(1);
+  expect(refused.stderr).toEqual(expect.stringContaining('provision=thick needs'));
   expect(await statusOf(storing, 'thick')).toMatchObject({ sizeBytes: 200 * MIB, state: 'ready' });
 });
 
@@ -137,9 +140,11 @@ test.each([
   if (fs === 'xfs' || !(await canGrowMountedExt4(storing))) {
     const refused = await openebs(other, `volume resize ${name} 10T`);
     const reason = `can grow only to ${limit.replace('G', ' GiB')}`;
-    expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining(reason)]);
+    expect(refused.code).toBe(1);
+    expect(refused.stderr).toEqual(expect.stringContaining(reason));
     const status = await statusOf(storing, name);
-    expect([status.sizeBytes, statSync(poolFile(storing, status)).size]).toEqual([mib * MIB, mib * MIB]);
+    expect(status.sizeBytes).toEqual(mib * MIB);
+    expect(statSync(poolFile(storing, status)).size).toEqual(mib * MIB);
     expect(status.resize).toBeUndefined();
   }
   await resize(other, name, limit);
@@ -152,7 +157,8 @@ test.each(['ext4', 'xfs'])('%s accepts the smallest step, and the size that it h
   await seed(storing, name);
   for (const size of ['384M', '393220K', '393220K']) await resize(other, name, size);
   const status = await statusOf(storing, name);
-  expect([status.sizeBytes, status.resize]).toEqual([384 * MIB + 4096, undefined]);
+  expect(status.sizeBytes).toEqual(384 * MIB + 4096);
+  expect(status.resize).toBeUndefined();
   expect(await checkedMib(other, name)).toBeGreaterThan(300);
 });
 

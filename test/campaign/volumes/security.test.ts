@@ -263,7 +263,9 @@ test('secrets appear only in files that only root can read, whatever users do wi
   expect(holders.filter((file) => !allowed.test(file))).toEqual([]);
   for (const file of holders) {
     const { mode, uid } = statSync(join(host.lib, file.slice('/var/lib'.length)));
-    expect([file, (mode & 0o777).toString(8), uid]).toEqual([file, '600', 0]);
+    expect(file).toEqual(file);
+    expect((mode & 0o777).toString(8)).toBe('600');
+    expect(uid).toBe(0);
   }
   expect(await filesWithSecrets('nobody', '/var/lib', '/run', '/etc/docker')).toEqual([]);
   expect(await host.shellOk('find /var/lib /run -xdev -name "core*" -type f -size +100k || true')).toBe('');
@@ -337,7 +339,10 @@ test('etcd rejects clients without a certificate of its own authority', async ()
   ]) {
     for (const port of ['23790', '23791']) {
       const refused = await asNobody(`curl -ksS -m 5 ${how} ${range.replace('23790', port)}`);
-      expect([how, port, refused.code === 0, refused.stdout]).toEqual([how, port, false, '']);
+      expect(how).toEqual(how);
+      expect(port).toEqual(port);
+      expect(refused.code === 0).toBe(false);
+      expect(refused.stdout).toBe('');
     }
     expect((await asNobody(`curl -sS -m 5 ${how} http://127.0.0.1:23790/v3/kv/range`)).stdout).not.toContain(
       'kvs',
@@ -410,8 +415,10 @@ test('a foreign initiator cannot open a volume, attached or not, and does not di
     'the right name and secret of another account': { ...now, user: 'v000000000-1' },
     'the account of the attachment before': { ...old, initiator: now.initiator },
   };
-  for (const [what, account] of Object.entries(tries))
-    expect([what, await open(status, account)]).toEqual([what, 'refused']);
+  for (const [what, account] of Object.entries(tries)) {
+    expect(what).toEqual(what);
+    expect(await open(status, account)).toBe('refused');
+  }
   expect(await ls(foreign)).toBe('');
   expect(await ls(now.initiator)).not.toContain('Lun:');
   expect(await open(status, now)).toBe('accepted');
@@ -498,7 +505,8 @@ describe('a manipulated disk image', () => {
       /"data(\.new)?" in the root directory of the volume's file system is not a directory/,
     );
     const { mode, uid } = statSync(victim);
-    expect([(mode & 0o777).toString(8), uid]).toEqual(['711', 0]);
+    expect((mode & 0o777).toString(8)).toBe('711');
+    expect(uid).toBe(0);
     expect(await host.shellOk(`grep -c '/${status.id} ' /proc/mounts || true`)).toBe('0');
   });
 });
@@ -594,7 +602,9 @@ test('data-plane containers have only the privileges that docs/security.md lists
       const status = await host.shellOk(`cat /proc/${pid}/status`);
       for (const set of ['CapInh', 'CapPrm', 'CapEff', 'CapBnd', 'CapAmb']) {
         const found = BigInt(`0x${new RegExp(`^${set}:\\s*(\\w+)$`, 'm').exec(status)?.[1] ?? ''}`);
-        expect([container, set, found & ~capabilities]).toEqual([container, set, 0n]);
+        expect(container).toEqual(container);
+        expect(set).toEqual(set);
+        expect(found & ~capabilities).toBe(0n);
       }
       expect(status).toMatch(/^NoNewPrivs:\s*1$/m);
       expect(status).toMatch(/^Seccomp:\s*2$/m);

@@ -66,7 +66,8 @@ test.each([
     await untilDeleted(host, 'db');
     await killAt(host, inRestore, () => openebs(host, 'volume restore db'));
     expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
-    expect([await deletedNames(host), (await statusOf(host, 'db')).error]).toEqual([[], '']);
+    expect(await deletedNames(host)).toEqual([]);
+    expect((await statusOf(host, 'db')).error).toBe('');
   },
 );
 
@@ -181,7 +182,8 @@ test('an anonymous volume skips the trash', async () => {
   await host.ok('create', '--name', 'user', '--volume-driver', 'openebs', '-v', '/data', 'lab');
   expect(await host.ok('volume', 'ls', '--format', '{{.Driver}}')).toBe('openebs:latest');
   await host.ok('rm', '-v', 'user');
-  expect([await host.ok('volume', 'ls', '-q'), await deletedNames(host)]).toEqual(['', []]);
+  expect(await host.ok('volume', 'ls', '-q')).toBe('');
+  expect(await deletedNames(host)).toEqual([]);
 });
 
 test('older records bring back the volumes that they have, and learn of those that they lack', async () => {

@@ -123,7 +123,8 @@ describe('DatabaseUpkeep', () => {
     const { upkeep, calls, state, untilDone } = world();
     Object.assign(state, now);
     await untilDone();
-    expect([calls, upkeep.doing]).toEqual([[], `etcd is out of space: ${reason}`]);
+    expect(calls).toEqual([]);
+    expect(upkeep.doing).toBe(`etcd is out of space: ${reason}`);
     Object.assign(state, { away: {}, leader: 'a' });
     await untilDone();
     expect(calls.at(-1)).toBe('disarm');

@@ -264,7 +264,8 @@ describe("a host's part of the teardown", () => {
     const one = begin('a', dataPlane());
     await put(keys.teardown, records.teardown.encode(asked));
     await new Promise((resolve) => setTimeout(resolve, 100));
-    expect([removed, one.teardown.hasBegun]).toEqual([[], false]);
+    expect(removed).toEqual([]);
+    expect(one.teardown.hasBegun).toBe(false);
     await put(keys.teardown, records.teardown.encode({ ...asked, decided: true }));
     await one.done;
   });
@@ -279,7 +280,8 @@ describe("a host's part of the teardown", () => {
     const hosts = ['a', 'b'].map((node) => begin(node, dataPlane()));
     await decideTeardown(ctx, state, purge);
     await Promise.all(hosts.map(({ done }) => done));
-    expect([[...backing.keys()], trash.size]).toEqual([['unknown'], 0]);
+    expect([...backing.keys()]).toEqual(['unknown']);
+    expect(trash.size).toBe(0);
   });
 
   it('ends although a shared pool is away, and spares what an unavailable host uses there', async () => {
@@ -340,11 +342,9 @@ describe("a host's part of the teardown", () => {
     const hosts = [begin('a', dataPlane()), begin('b', dataPlane())];
     await Promise.all(hosts.map(({ done }) => done));
     expect(existsSync(mine)).toBe(true);
-    expect([removed.filter((what) => what.startsWith('c')), late.teardown.hasBegun, late.restarts]).toEqual([
-      [],
-      false,
-      0,
-    ]);
+    expect(removed.filter((what) => what.startsWith('c'))).toEqual([]);
+    expect(late.teardown.hasBegun).toBe(false);
+    expect(late.restarts).toBe(0);
   });
 
   it('is canceled if the cluster is started again before the host could finish it', async () => {
@@ -370,7 +370,8 @@ describe("a host's part of the teardown", () => {
     const back = begin('a', ['openebs-etcd']);
     await expect.poll(() => state.get(ctx, keys.teardown)).toBeNull();
     await expect.poll(() => existsSync(join(own('a'), 'finished-teardown.json'))).toBe(false);
-    expect([await stored(keys.finishedTeardowns), back.teardown.hasBegun]).toEqual([[], false]);
+    expect(await stored(keys.finishedTeardowns)).toEqual([]);
+    expect(back.teardown.hasBegun).toBe(false);
     expect(await readTransition(two.paths)).toMatchObject({ kind: 'teardown' });
   });
 });

@@ -27,10 +27,12 @@ it.each([
     now.mockRestore();
   });
   await expect(disks.require(ctx)).rejects.toThrow(text);
-  expect([disks.problem(), disks.failingMs() >= 60_000]).toEqual([text, true]);
+  expect(disks.problem()).toEqual(text);
+  expect(disks.failingMs() >= 60_000).toBe(true);
   write.mockResolvedValue();
   await disks.require(ctx);
-  expect([disks.problem(), disks.failingMs()]).toEqual([null, 0]);
+  expect(disks.problem()).toBeNull();
+  expect(disks.failingMs()).toBe(0);
 });
 
 it.each(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENOENT'])(
@@ -39,7 +41,8 @@ it.each(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENOENT'])(
     const { disks, write } = watch();
     write.mockRejectedValue(errorWith({ code }));
     await disks.require(ctx);
-    expect([disks.problem(), disks.failingMs()]).toEqual([null, 0]);
+    expect(disks.problem()).toBeNull();
+    expect(disks.failingMs()).toBe(0);
   },
 );
 

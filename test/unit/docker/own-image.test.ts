@@ -99,7 +99,8 @@ describe("the image of the plugin's containers", () => {
     addImage(PLANTED, { layers: ['sha256:bb'] });
     answerCreations(201);
     await engine.ensureContainer(ctx, spec);
-    expect([imports, used]).toEqual([0, [OURS]]);
+    expect(imports).toBe(0);
+    expect(used).toEqual([OURS]);
   });
 
   it('is imported once if it is missing, and again after it was removed', async () => {

@@ -16,7 +16,8 @@ it('starts with the shortest wait again after a success', () => {
   const backoff = createBackoff({ minMs: 100, maxMs: 1000, random: () => 1 });
   for (let round = 0; round < 5; round += 1) backoff.nextMs();
   backoff.reset();
-  expect([backoff.nextMs(), backoff.nextMs()]).toEqual([100, 200]);
+  expect(backoff.nextMs()).toBe(100);
+  expect(backoff.nextMs()).toBe(200);
 });
 
 it('spreads the retries of many hosts', () => {

@@ -94,13 +94,15 @@ function sizes(): number[] {
 it.each(['ext4', 'xfs'])('mounts an %s that nobody uses to grow it, and frees it again', async (fs) => {
   await createUnused({ fs });
   expect(await resize('2G')).toMatchObject({ state: 'succeeded', remark: '' });
-  expect([sizes(), hosts.one.plane.world.devices.size]).toEqual([[2, 2], 0]);
+  expect(sizes()).toEqual([2, 2]);
+  expect(hosts.one.plane.world.devices.size).toBe(0);
 });
 
 it('says that an ext4 in use grows at its next mount, and grows it when it is repeated without users', async () => {
   await createMounted();
   const { state, remark } = await resize('2G');
-  expect([state, sizes()]).toEqual(['succeeded', [2, 1]]);
+  expect(state).toBe('succeeded');
+  expect(sizes()).toEqual([2, 1]);
   expect(remark).toMatch(/^volume db: .*grows at its next mount.*CAP_SYS_RESOURCE$/);
   hosts.one.users = () => [];
   await one.call(() => one.service.unmount(ctx, 'db', 'a'));
@@ -130,7 +132,8 @@ it('refuses a wrong request, and changes nothing', async () => {
   await expect(begin('2G', 'other')).rejects.toMatchObject({ code: 'not_found' });
   unavailableMs = 1000;
   await expect(begin('2G')).rejects.toThrow(/the plugin on host one, which has its data, does not run/);
-  expect([await two.operations.list(ctx), sizes()]).toEqual([[], [1, 1]]);
+  expect(await two.operations.list(ctx)).toEqual([]);
+  expect(sizes()).toEqual([1, 1]);
 });
 
 it('fails with the reason if the pool is full, or if the data is lost', async () => {
@@ -177,5 +180,6 @@ it.each<FailPoint>([
   hosts.one.atPoint = null;
   await startOne();
   expect(await ended(operation)).toMatchObject({ state: 'succeeded', remark: '' });
-  expect([sizes(), hosts.one.plane.world.devices.size]).toEqual([[2, 2], 0]);
+  expect(sizes()).toEqual([2, 2]);
+  expect(hosts.one.plane.world.devices.size).toBe(0);
 });

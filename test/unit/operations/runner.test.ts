@@ -179,11 +179,9 @@ it('lets other hosts check a volume only for a reservation that holds it', async
     await expect.poll(() => reader.volume('db')?.reservation?.hold).toBe(hold);
     return requested.splice(0);
   };
-  expect([await reserve('none'), await reserve('exclusive'), await reserve('none')]).toEqual([
-    [],
-    ['db'],
-    ['db'],
-  ]);
+  expect(await reserve('none')).toEqual([]);
+  expect(await reserve('exclusive')).toEqual(['db']);
+  expect(await reserve('none')).toEqual(['db']);
 });
 
 it.each([
@@ -347,7 +345,8 @@ it('keeps a volume mounted as a container does, also across a restart of the plu
   second.goOn();
   await until(id, { state: 'succeeded' });
   await one.upkeep.reconcile(ctx);
-  expect([mounts.size, devices.size]).toEqual([0, 0]);
+  expect(mounts.size).toBe(0);
+  expect(devices.size).toBe(0);
 });
 
 it('an exclusive hold keeps containers out, and is refused while one has the volume', async () => {

@@ -126,7 +126,8 @@ describe('readJournal', () => {
   it('returns a thousand events by default', async () => {
     for (let index = 0; index < 1001; index += 1) await write('a', now + BigInt(index));
     const { events, truncated } = await read();
-    expect([events.length, truncated]).toEqual([1000, true]);
+    expect(events.length).toBe(1000);
+    expect(truncated).toBe(true);
     expect(events.at(-1)?.timeNano).toBe(String(now + 1000n));
   });
 

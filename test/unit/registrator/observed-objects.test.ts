@@ -259,10 +259,8 @@ describe('the observed objects of an engine', () => {
     expect(reports).toEqual(['container a {"Id":"a"}']);
     expect(observed.isUnknown('volume', 'v')).toBe(true);
     expect(observed.isUnknown('container', 'a')).toBe(false);
-    expect([observed.isUnknown('volume', null), observed.isUnknown('container', null)]).toEqual([
-      true,
-      false,
-    ]);
+    expect(observed.isUnknown('volume', null)).toBe(true);
+    expect(observed.isUnknown('container', null)).toBe(false);
   });
 
   it('are reported when a failed list succeeds', async () => {

@@ -79,7 +79,10 @@ async function runUntilDeath(
 
 function expectNothing(keys: readonly string[]): void {
   const { backing, targets, devices, mounts } = host.plane.world;
-  expect([backing.size, targets.size, devices.size, mounts.size]).toEqual([0, 0, 0, 0]);
+  expect(backing.size).toBe(0);
+  expect(targets.size).toBe(0);
+  expect(devices.size).toBe(0);
+  expect(mounts.size).toBe(0);
   expect(keys).toEqual([]);
 }
 
@@ -130,7 +133,9 @@ async function live(deaths: ReadonlyMap<Operation, readonly number[]>): Promise<
   const { upkeep } = process;
   await process.call(() => upkeep.reconcile(ctx));
   const { mounts, devices, targets } = host.plane.world;
-  expect([mounts.size, devices.size, targets.get(String(id))?.admit]).toEqual([0, 0, null]);
+  expect(mounts.size).toBe(0);
+  expect(devices.size).toBe(0);
+  expect(targets.get(String(id))?.admit).toBeNull();
   expect((await process.service.get(ctx, 'db')).status.attachedTo).toBe('');
   await doIt('remove');
   const last = process;

@@ -66,7 +66,9 @@ function sizes(): number[] {
 async function expectGrown(gib: number): Promise<void> {
   expect(sizes()).toEqual([gib, gib]);
   const { sizeBytes, error, resize } = await status();
-  expect([sizeBytes, error, resize]).toEqual([gib * GIB, '', undefined]);
+  expect(sizeBytes).toEqual(gib * GIB);
+  expect(error).toBe('');
+  expect(resize).toBeUndefined();
 }
 
 afterEach(() => host.close());

@@ -51,13 +51,15 @@ afterEach(async () => {
 
 it('a target falls asleep after VSM_IDLE, and mounts on its own host do not wake it', async () => {
   await checkAfter(IDLE_MS / 2);
-  expect([isAsleep(), (await status()).vsm]).toEqual([false, 'awake']);
+  expect(isAsleep()).toBe(false);
+  expect((await status()).vsm).toBe('awake');
   await checkAfter(IDLE_MS / 2);
   await plugin.call(() => plugin.service.mount(ctx, 'db', 'a'));
   await checkAfter(1);
   await plugin.call(() => plugin.service.unmount(ctx, 'db', 'a'));
   await checkAfter(1);
-  expect([isAsleep(), (await status()).vsm]).toEqual([true, expect.stringContaining('asleep')]);
+  expect(isAsleep()).toBe(true);
+  expect((await status()).vsm).toEqual(expect.stringContaining('asleep'));
 });
 
 it('the attachment of another host wakes it, and its time begins again with the release', async () => {
@@ -93,7 +95,8 @@ it('a new address of the host reaches the record of a sleeping target without wa
   host.changed = { vsmIdleMs: IDLE_MS, targetAddress: '192.0.2.7' };
   plugin = await host.start();
   await checkAfter(1);
-  expect([isAsleep(), (await status()).target]).toEqual([true, expect.stringContaining('192.0.2.7')]);
+  expect(isAsleep()).toBe(true);
+  expect((await status()).target).toEqual(expect.stringContaining('192.0.2.7'));
 });
 
 it('of the volumes to which nothing happens, each regular check looks at one', async () => {

@@ -220,19 +220,15 @@ class World {
     acceptReplica: () => expect.unreachable(),
     deleteReplica: (_node, { status }) => {
       expect(status, 'status when data is deleted').toBe('removing');
-      expect([this.target, this.at.host.mount, this.at.other.mount], 'users of deleted data').toEqual([
-        null,
-        null,
-        null,
-      ]);
+      expect(this.target, 'users of deleted data').toBeNull();
+      expect(this.at.host.mount, 'users of deleted data').toBeNull();
+      expect(this.at.other.mount, 'users of deleted data').toBeNull();
       this.backing = false;
     },
     deleteRecords: () => {
-      expect([this.backing, this.target, this.attachment], 'left without records').toEqual([
-        false,
-        null,
-        null,
-      ]);
+      expect(this.backing, 'left without records').toBe(false);
+      expect(this.target, 'left without records').toBeNull();
+      expect(this.attachment, 'left without records').toBeNull();
       this.volume = null;
     },
   };
@@ -354,7 +350,9 @@ function expectSettled(world: World): void {
   for (const node of nodes) expect(world.planFor(node), `left to do on ${node}`).toEqual([]);
   const { volume, attachment, target } = world;
   if (!volume) {
-    expect([world.backing, target, attachment]).toEqual([false, null, null]);
+    expect(world.backing).toBe(false);
+    expect(target).toBeNull();
+    expect(attachment).toBeNull();
     return;
   }
   expect(volume.status).toBe('ready');

@@ -60,7 +60,8 @@ it.each(['creating', 'ready', 'deleting'] as const)(
   'in the state %s, it is neither served, deleted nor reported',
   async (state) => {
     await record(first, { ...second, state });
-    expect([partsOn('two'), cluster.hosts.two.plane.effects]).toEqual([{ data: true, target: false }, []]);
+    expect(partsOn('two')).toEqual({ data: true, target: false });
+    expect(cluster.hosts.two.plane.effects).toEqual([]);
     expect(await orphanedOn('two')).toEqual([]);
   },
 );
@@ -68,7 +69,8 @@ it.each(['creating', 'ready', 'deleting'] as const)(
 it('makes its host needed, and its pool used as soon as it has data', async () => {
   const known = cluster.plugin('two').deps.records;
   await record(first, { ...second, state: 'creating' });
-  expect([known.volumesOn('two'), known.isPoolUsed('two', 'default')]).toEqual([['db'], false]);
+  expect(known.volumesOn('two')).toEqual(['db']);
+  expect(known.isPoolUsed('two', 'default')).toBe(false);
   await expect(rejectIfNodeInUse(ctx, cluster.memory, { node: 'two', isLost: false })).rejects.toThrow(
     'it stores the data of 1 volume(s): db',
   );
@@ -80,10 +82,8 @@ it('after the switch, the former host removes its target and keeps the data', as
   await record(first, second);
   expect(partsOn('one')).toEqual({ data: true, target: true });
   await record(second, first);
-  expect([partsOn('one'), partsOn('two')]).toEqual([
-    { data: true, target: false },
-    { data: true, target: true },
-  ]);
+  expect(partsOn('one')).toEqual({ data: true, target: false });
+  expect(partsOn('two')).toEqual({ data: true, target: true });
   expect(await orphanedOn('one')).toEqual([]);
   await record(second);
   expect(partsOn('one').data).toBe(true);

@@ -198,7 +198,9 @@ it('stays in the trash for the TRASH_KEEP of the host that has removed it, and a
   await remove('one');
   await expect.poll(() => cluster.plugin('three').trashService.list(), POLLING).toHaveLength(1);
   await cluster.on('three', ({ trashService }) => trashService.remove(ctx, id, { now: true }));
-  expect([pool.world.backing.size, pool.world.trash.size, await cluster.keys()]).toEqual([0, 0, []]);
+  expect(pool.world.backing.size).toBe(0);
+  expect(pool.world.trash.size).toBe(0);
+  expect(await cluster.keys()).toEqual([]);
 });
 
 it.each([
@@ -225,7 +227,8 @@ it('is purged for space only by a host that has etcd, because another one may be
       trash.reclaim(ctx, SHARED_POOL, { bytesOn: () => GIB, why: 'it is full' }),
     );
   cluster.hosts.one.stateAway = true;
-  expect([await reclaim('one'), await reclaim('two')]).toEqual([false, true]);
+  expect(await reclaim('one')).toBe(false);
+  expect(await reclaim('two')).toBe(true);
 });
 
 it('shows its ID as in use without a target, so that no purge overtakes its restore', async () => {

@@ -31,7 +31,8 @@ it.each([
 
 it('any other failure keeps its code and message', () => {
   const failure = mountFailure(new AppError('conflict', 'the port is taken'), caller, attempt);
-  expect([failure.code, failure.message]).toEqual(['conflict', 'the port is taken']);
+  expect(failure.code).toBe('conflict');
+  expect(failure.message).toBe('the port is taken');
 });
 
 function check(names: readonly string[], complete = true, dataPlane = false) {

@@ -155,7 +155,8 @@ it('adds an existing repository only with its password, once, and creates none f
   expect(await backup('repo add old /mnt/odl --password-file -', 'right')).toEqual(
     ends(1, 'no repository at /mnt/odl'),
   );
-  expect([await stored(), places.size]).toEqual([[], 1]);
+  expect(await stored()).toEqual([]);
+  expect(places.size).toBe(1);
   expect(await backup('repo add old /mnt/old --password-file -', 'right')).toEqual(ends(0, 'old\n'));
   expect(await backup('repo add two /mnt/old --password-file -', 'right')).toEqual(
     ends(1, 'already added as old'),
@@ -182,7 +183,8 @@ it.each([
 ])('rejects "repo add %s", and changes nothing', async (words, text) => {
   expect(await backup(`repo add ${words}`)).toEqual(ends(2, text));
   expect(printed).not.toContain('hidden');
-  expect([await stored(), places.size]).toEqual([[], 0]);
+  expect(await stored()).toEqual([]);
+  expect(places.size).toBe(0);
 });
 
 it('saves a new login or URL only if it leads to the same repository', async () => {

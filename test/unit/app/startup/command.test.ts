@@ -31,7 +31,8 @@ afterEach(() => {
 it('copies the content of links, for all users', async () => {
   await registerCommand(view, build('one'));
   const node = view(`${COMMAND_DIRECTORY}/one/node`);
-  expect([fs.lstatSync(node).isFile(), fs.readFileSync(node, 'utf8')]).toEqual([true, 'node of one']);
+  expect(fs.lstatSync(node).isFile()).toBe(true);
+  expect(fs.readFileSync(node, 'utf8')).toBe('node of one');
   for (const file of [node, dirname(node), view(COMMAND_FILE), view(dirname(COMMAND_LINK))])
     expect(fs.statSync(file).mode & 0o777, file).toBe(0o755);
   expect(fs.readlinkSync(view(COMMAND_LINK))).toBe(COMMAND_FILE);
@@ -73,7 +74,8 @@ it('names one line for a host where it cannot create the link', async () => {
 it('removes its own files when it is turned off, but not a command of the user', async () => {
   await registerCommand(view, build('one'));
   await unregisterCommand(view);
-  expect([fs.readdirSync(view('/var/lib')), fs.readdirSync(view(dirname(COMMAND_LINK)))]).toEqual([[], []]);
+  expect(fs.readdirSync(view('/var/lib'))).toEqual([]);
+  expect(fs.readdirSync(view(dirname(COMMAND_LINK)))).toEqual([]);
   fs.writeFileSync(view(COMMAND_LINK), 'by hand');
   await unregisterCommand(view);
   expect(fs.readFileSync(view(COMMAND_LINK), 'utf8')).toBe('by hand');

@@ -38,7 +38,8 @@ describe('parseCommandLine', () => {
 
   it('writes an option of several words with dashes, and reads it into the declared field', () => {
     const option = toCommanderOption('dryRun', flag('Change nothing'));
-    expect([option.long, option.attributeName()]).toEqual(['--dry-run', 'dryRun']);
+    expect(option.long).toBe('--dry-run');
+    expect(option.attributeName()).toBe('dryRun');
   });
 
   it('treats everything after -- as names', () => {

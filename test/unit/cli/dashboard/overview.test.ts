@@ -71,7 +71,8 @@ it('a slow source is asked once at a time, and delays the overview only when its
   const recent = keepRecent(read, 1000);
   expect(await recent()).toBe('ok');
   vi.advanceTimersByTime(2000);
-  expect([await recent(), await recent()]).toEqual(['ok', 'ok']);
+  expect(await recent()).toBe('ok');
+  expect(await recent()).toBe('ok');
   vi.advanceTimersByTime(3000);
   const late = recent();
   slow.resolve('unreachable');

@@ -37,7 +37,9 @@ describe('a table', () => {
 });
 
 it('the output functions format sizes, durations, numbers and lists', () => {
-  expect([size(0), size(10 * 2 ** 30), size(78_831_000_000)]).toEqual(['0 bytes', '10 GiB', '73.42 GiB']);
+  expect(size(0)).toBe('0 bytes');
+  expect(size(10 * 2 ** 30)).toBe('10 GiB');
+  expect(size(78_831_000_000)).toBe('73.42 GiB');
   expect([0, 119, 120, 7199, 7200, 172_800].map(span)).toEqual([
     '0 s',
     '119 s',
@@ -46,11 +48,10 @@ it('the output functions format sizes, durations, numbers and lists', () => {
     '2 h',
     '2 d',
   ]);
-  expect([count(1, 'key'), count(2, 'key'), count(0, 'policy', 'policies')]).toEqual([
-    '1 key',
-    '2 keys',
-    '0 policies',
-  ]);
-  expect([few(['a', 'b']), few(['a', 'b', 'c'], 2)]).toEqual(['a, b', 'a, b and 1 more']);
+  expect(count(1, 'key')).toBe('1 key');
+  expect(count(2, 'key')).toBe('2 keys');
+  expect(count(0, 'policy', 'policies')).toBe('0 policies');
+  expect(few(['a', 'b'])).toBe('a, b');
+  expect(few(['a', 'b', 'c'], 2)).toBe('a, b and 1 more');
   expect(json({ a: 1 })).toBe('{\n  "a": 1\n}\n');
 });

@@ -24,7 +24,8 @@ describe('datagrams of the multicast discovery', () => {
   });
 
   it('have the same length, so that a forged sender cannot amplify an attack', () => {
-    expect([query.length, reply.length]).toEqual([DATAGRAM_BYTES, DATAGRAM_BYTES]);
+    expect(query.length).toEqual(DATAGRAM_BYTES);
+    expect(reply.length).toEqual(DATAGRAM_BYTES);
   });
 
   it('identify the cluster without showing its fingerprint', () => {

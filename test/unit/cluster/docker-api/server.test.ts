@@ -86,7 +86,8 @@ it.each([
   await ask('POST', '/containers/create', { Labels, HostConfig: { Binds: ['files:/files', 'db:/data'] } });
   const having = (collection: 'containers' | 'volumes') =>
     [one, two].filter(({ objects }) => objects[collection].length > 0).map(({ name }) => name);
-  expect([having('volumes'), having('containers')]).toEqual([[host], [host]]);
+  expect(having('volumes')).toEqual([host]);
+  expect(having('containers')).toEqual([host]);
 });
 
 it.each([-1, 1])('events until %i s from now end even if the engine of a host hangs', async (seconds) => {

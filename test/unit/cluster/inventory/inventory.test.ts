@@ -100,7 +100,8 @@ it('lists the containers again for each request, even if no event has reported t
   const request = await createInventory(state).ask(ctx);
   await eventually(async () => {
     const found = await reported();
-    expect([found?.isCurrent(request), found?.containers]).toEqual([true, [job]]);
+    expect(found?.isCurrent(request)).toBe(true);
+    expect(found?.containers).toEqual([job]);
   });
 });
 

@@ -86,7 +86,8 @@ function connectAsHost(more: ConnectionOptions = {}) {
 it('handles one request of a connection, and warns once about all of them', async () => {
   const [warn, debug] = [vi.spyOn(ctx.log, 'warn'), vi.spyOn(ctx.log, 'debug')];
   await Promise.all(open(tlsAttacks.pipelined, 3).map(closed));
-  expect([warn.mock.calls.length, debug.mock.calls.length]).toEqual([1, 2]);
+  expect(warn.mock.calls.length).toBe(1);
+  expect(debug.mock.calls.length).toBe(2);
 });
 
 it('keeps a limited number of silent connections', async () => {
@@ -138,7 +139,8 @@ it('accepts a pass once, and only with the right key of a token that is valid', 
   const kindOfCaller = createPassCheck(ctx, { trust, routes: link });
   const greeting = (holder: string, key: string) => Buffer.from(withPass(holder, key).ALPNProtocols.join());
   const ofHost = greeting(HOST_PASS, certificates.caKey.toString());
-  expect([await kindOfCaller(ofHost), await kindOfCaller(ofHost)]).toEqual(['trusted', 'unauthenticated']);
+  expect(await kindOfCaller(ofHost)).toBe('trusted');
+  expect(await kindOfCaller(ofHost)).toBe('unauthenticated');
   const { record } = await tokens.create(ctx);
   expect(await kindOfCaller(greeting(HOST_PASS, record.secretSum))).toBe('unauthenticated');
   expect(await kindOfCaller(greeting(record.id, record.secretSum))).toBe('invited');

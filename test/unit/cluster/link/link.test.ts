@@ -373,10 +373,8 @@ describe.each([
     const greetingOf = (trust: Trust) =>
       Buffer.from((trust.clientTls('n2').ALPNProtocols as string[]).join());
     const greeting = greetingOf(await hosts.add('n1', port));
-    expect([await kindOfCaller(greeting), await kindOfCaller(greeting)]).toEqual([
-      'trusted',
-      'unauthenticated',
-    ]);
+    expect(await kindOfCaller(greeting)).toBe('trusted');
+    expect(await kindOfCaller(greeting)).toBe('unauthenticated');
     const holder = /openebs-pass\.[^.]+/;
     const forged = String(greetingOf(await hosts.impostor('n1'))).replace(
       holder,

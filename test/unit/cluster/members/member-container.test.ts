@@ -150,7 +150,8 @@ describe('the etcd container', () => {
     happens();
     asked = asked.slice(-1);
     expect(await run('must wait')).toBe(false);
-    expect([renewed, asked.length]).toEqual([0, 1]);
+    expect(renewed).toBe(0);
+    expect(asked.length).toBe(1);
     expect(await run('may restart')).toBe(true);
     expect(renewed).toBe(1);
     expect(await run('must wait')).toBe(true);

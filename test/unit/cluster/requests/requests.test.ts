@@ -132,7 +132,8 @@ describe('leave', () => {
     await expect(left).rejects.toThrow('host a is still needed: it stores the data of 1 volume(s): db');
     await creating;
     await service.create(ctx, 'web', {});
-    expect([await readTransition(paths), seen()]).toEqual([null, { leaving: false, restarts: 0 }]);
+    expect(await readTransition(paths)).toBeNull();
+    expect(seen()).toEqual({ leaving: false, restarts: 0 });
   });
 });
 
@@ -168,7 +169,8 @@ describe('leave that fails in the last step', () => {
     await expect.poll(() => seen().leaving).toBe(true);
     local.memberId = null;
     await expect(left).rejects.toThrow('etcd does not answer');
-    expect([await readTransition(paths), seen()]).toEqual([null, { leaving: false, restarts: 1 }]);
+    expect(await readTransition(paths)).toBeNull();
+    expect(seen()).toEqual({ leaving: false, restarts: 1 });
   });
 });
 
@@ -201,6 +203,7 @@ describe('join', () => {
     });
     await expect(of.join({ token })).rejects.toThrow('this host has 1 volume(s) (db)');
     await service.create(ctx, 'web', {});
-    expect([await readTransition(paths), seen().restarts]).toEqual([null, 0]);
+    expect(await readTransition(paths)).toBeNull();
+    expect(seen().restarts).toBe(0);
   });
 });

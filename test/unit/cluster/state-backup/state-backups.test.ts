@@ -141,7 +141,8 @@ describe('a backup', () => {
     expect((await backups().list()).map(({ file }) => file)).toContain(future);
     await backups().make(ctx);
     const left = (await backups().list()).map(({ file }) => file);
-    expect([left.length, left.includes(future)]).toEqual([3, false]);
+    expect(left.length).toBe(3);
+    expect(left.includes(future)).toBe(false);
   });
 
   it('does not replace the last one of another cluster', async () => {

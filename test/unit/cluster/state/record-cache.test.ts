@@ -96,9 +96,11 @@ describe('the cache', () => {
     await first.close();
     const second = await open(scripted().state);
     expect(second.complete).toBe(true);
-    expect([first.current, second.current]).toEqual([true, false]);
+    expect(first.current).toBe(true);
+    expect(second.current).toBe(false);
     expect(second.list('/p/').map((found) => found.value)).toEqual(['y', 'z']);
-    expect([first.fileState.state, second.fileState.state]).toEqual(['missing', 'ok']);
+    expect(first.fileState.state).toBe('missing');
+    expect(second.fileState.state).toBe('ok');
     await second.close();
   });
 

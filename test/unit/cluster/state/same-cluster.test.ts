@@ -226,7 +226,8 @@ it('reads the record of the cluster in the same request if the adapter can, and 
   );
   expect(await state.get(ctx(), keys.volume('none'))).toBeNull();
   expect((await state.range(ctx(), keys.volumes)).entries).toHaveLength(1);
-  expect([readAll.mock.calls.length, get.mock.calls.length]).toEqual([2, 0]);
+  expect(readAll.mock.calls.length).toBe(2);
+  expect(get.mock.calls.length).toBe(0);
   inner = await etcdOf('theirs');
   await expect(state.get(ctx(), volume)).rejects.toThrow('belongs to cluster theirs');
 });

@@ -127,7 +127,8 @@ describe('the initiator', () => {
     expect(await host.access.attach(never, spec(1))).toBe('/dev/loop9001');
     expect(host.calls).not.toContain('remove');
     const device = await host.access.observe(never, 'v1');
-    expect([device.isFor(spec(1)), device.isFor(spec(2))]).toEqual([true, false]);
+    expect(device.isFor(spec(1))).toBe(true);
+    expect(device.isFor(spec(2))).toBe(false);
   });
 
   it.each([
@@ -145,7 +146,8 @@ describe('the initiator', () => {
     await host.access.attach(never, spec(1));
     host.held = true;
     const device = await host.later.observe(never, 'v1');
-    expect([device.isFor(spec(1)), device.isFor(spec(2))]).toEqual([true, false]);
+    expect(device.isFor(spec(1))).toBe(true);
+    expect(device.isFor(spec(2))).toBe(false);
     expect(await host.later.attach(aborted, spec(1))).toBe('/dev/loop9001');
     expect(host.calls).toEqual(['ensure', 'ensure']);
   });

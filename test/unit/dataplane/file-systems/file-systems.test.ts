@@ -132,7 +132,8 @@ describe('a disk', () => {
     const { size } = statSync(disk);
     expect(await fileSystems.makeBeforeFirstMount(ctx(), disk, format('ext4', ['-N', 'many']))).toBe(false);
     expect(await fileSystems.makeBeforeFirstMount(ctx(AbortSignal.abort()), disk, format('xfs'))).toBe(false);
-    expect([statSync(disk).size, statSync(disk).blocks]).toEqual([size, 0]);
+    expect(statSync(disk).size).toEqual(size);
+    expect(statSync(disk).blocks).toBe(0);
   });
 
   it('is formatted completely, even if the caller cancels the request', async () => {

@@ -255,14 +255,16 @@ it('a target keeps the former directory for as long as the older one cannot be m
 it('an absurd generation does not get into the records', async () => {
   sh('echo 999999999999999 >generation');
   const generation = await raiseGeneration(paths, replica);
-  expect([generation, await serve('u-1', { generation })]).toEqual([2, 'before']);
+  expect(generation).toBe(2);
+  expect(await serve('u-1', { generation })).toBe('before');
 });
 
 it('a complete copy that was made while the target was stopped needs no decision', async () => {
   await serve('u-1');
   restart('$role->shut_down');
   sh('cp -a . ../copy; rm -f *; mv ../copy/* .');
-  expect([await serve('u-1'), await serve('u-2')]).toEqual([LOST, 'before']);
+  expect(await serve('u-1')).toEqual(LOST);
+  expect(await serve('u-2')).toBe('before');
 });
 
 it.each([
@@ -332,7 +334,8 @@ it('a write of another program rejects the initiator and the next ones, until th
 
 it('a target serves data that is ahead of the records, but no earlier generation, also without the plugin', async () => {
   sh('echo 3 >generation');
-  expect([await serve('u-1'), await serve('u-1', { generation: 3 })]).toEqual(['before', 'before']);
+  expect(await serve('u-1')).toBe('before');
+  expect(await serve('u-1', { generation: 3 })).toBe('before');
   sh('echo 2 >generation');
   expect(restart().error).toContain('older than its record');
 });

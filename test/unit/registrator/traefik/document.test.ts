@@ -126,10 +126,8 @@ describe('the labels of one container', () => {
 
   it('give no middleware that asks for a password without users, which crashes Traefik', async () => {
     const { document, problems } = await fileFor([{ labels: http('middlewares.auth.basicauth.users=') }]);
-    expect([document.http?.middlewares, problems]).toEqual([
-      { auth: refusal },
-      [expect.stringContaining('no users')],
-    ]);
+    expect(document.http?.middlewares).toEqual({ auth: refusal });
+    expect(problems).toEqual([expect.stringContaining('no users')]);
   });
 
   it('cannot set what only files may set', async () => {
@@ -145,7 +143,8 @@ describe('the labels of one container', () => {
   it('are never run as a template', async () => {
     const rule = '{{{ env `SECRET` }}\u0085😀';
     const { text, document } = await fileFor([{ labels: http(`routers.a.rule=${rule}`) }]);
-    expect([text.includes('{{'), Object.keys(serversByRule(document))]).toEqual([false, [rule]]);
+    expect(text.includes('{{')).toBe(false);
+    expect(Object.keys(serversByRule(document))).toEqual([rule]);
   });
 
   it('count only if the container is chosen and serves', async () => {
@@ -199,7 +198,8 @@ describe('several containers', () => {
       app(1, 'routers.r.rule=a', ...auth('x')),
       app(2, 'Routers.r.Rule=a', ...auth('x')),
     ]);
-    expect([serversByRule(document), problems]).toEqual([{ a: [one, two] }, []]);
+    expect(serversByRule(document)).toEqual({ a: [one, two] });
+    expect(problems).toEqual([]);
     expect(
       Object.values(document.http ?? {})
         .flatMap((section) => Object.keys(section))
@@ -352,11 +352,9 @@ describe('a check that was written apart from the policy', () => {
     for (const [label, value, since] of everyLabel()) {
       const container = { labels: { [label]: value } };
       const { text, problems } = await fileFor([container]);
-      expect([
-        label,
-        refusalsOf(text),
-        problems.filter((problem) => /has no routes|ignores/.test(problem)),
-      ]).toEqual([label, [], []]);
+      expect(label).toEqual(label);
+      expect(refusalsOf(text)).toEqual([]);
+      expect(problems.filter((problem) => /has no routes|ignores/.test(problem))).toEqual([]);
       // The policy writes a URL in any case.
       if (since !== '3.0' && !label.endsWith('server.url'))
         expect((await fileFor([container], { version: '3.0' })).problems, label).toEqual([

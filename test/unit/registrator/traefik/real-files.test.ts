@@ -77,7 +77,8 @@ describe('a port that other hosts do not reach', () => {
     const ports = { '80/tcp': [':81'], '81/tcp': [':82'] };
     const serversFor = async (port: string) =>
       (await routesFor([{ labels: site(port), ports }], { hostPorts: true })).servers;
-    expect([await serversFor('81'), await serversFor('80')]).toEqual([{ site: ['http://10.0.0.1:81'] }, {}]);
+    expect(await serversFor('81')).toEqual({ site: ['http://10.0.0.1:81'] });
+    expect(await serversFor('80')).toEqual({});
   });
 
   it.each<[string, MadeUp['ports'][]]>([
@@ -167,7 +168,8 @@ describe('a router whose protection does not work', () => {
     const labels = site('80', 'routers.r.middlewares=m', ...lines);
     const { document, problems } = await fileFor([{ labels }]);
     const { routers, middlewares } = document.http ?? {};
-    expect([middlewares?.[String(routers?.['r']?.['middlewares'])], problems.length]).toEqual([refusal, 1]);
+    expect(middlewares?.[String(routers?.['r']?.['middlewares'])]).toEqual(refusal);
+    expect(problems.length).toBe(1);
   });
 
   it('stays if its service is missing', async () => {
@@ -331,7 +333,9 @@ describe('a label that Traefik ignores', () => {
     { defaultRule: 'Host(`{label:traefik.constraint-label}`)' },
   ])('gets no remark if an option names it: %j', async (config) => {
     const { document, problems, remarks } = await fileFor([{ labels }], config);
-    expect([Object.keys(serversByRule(document)).length, problems, remarks]).toEqual([1, [], []]);
+    expect(Object.keys(serversByRule(document)).length).toBe(1);
+    expect(problems).toEqual([]);
+    expect(remarks).toEqual([]);
   });
 
   it('is no problem if the user has invented it', async () => {
@@ -364,6 +368,7 @@ describe('a label that Traefik ignores', () => {
       return problems;
     }
     expect(await problemsOf({ 'traefik.enable': 'true' })).toEqual(matching(/deploy\.labels/));
-    expect([await problemsOf({ 'traefik.enable': 'false' }), await problemsOf({})]).toEqual([[], []]);
+    expect(await problemsOf({ 'traefik.enable': 'false' })).toEqual([]);
+    expect(await problemsOf({})).toEqual([]);
   });
 });

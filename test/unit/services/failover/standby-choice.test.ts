@@ -133,7 +133,8 @@ beforeEach(() => {
 describe('the choice of a standby', () => {
   it('sends the secrets only to the host that it chooses, and keeps that host', async () => {
     expect(await coverOf({}, { standby: 'two' })).toMatchObject({ standby: 'two', problems: [] });
-    expect([two.bundles, three.bundles]).toEqual([[expect.stringContaining('PASSWORD=secret')], []]);
+    expect(two.bundles).toEqual([expect.stringContaining('PASSWORD=secret')]);
+    expect(three.bundles).toEqual([]);
   });
 
   it('replaces a standby that is unavailable, or keeps it if no other host fits', async () => {
@@ -174,8 +175,10 @@ describe('the choice of a standby', () => {
   it('does not repeat a copy at once that an engine has refused', async () => {
     two.isFull = three.isFull = true;
     const problems = ['three has no space left', 'two has no space left'];
-    expect([await coverOf(), await coverOf()]).toMatchObject([{ problems }, { problems }]);
-    expect([two.copies, three.copies]).toEqual([1, 1]);
+    expect(await coverOf()).toMatchObject({ problems });
+    expect(await coverOf()).toMatchObject({ problems });
+    expect(two.copies).toBe(1);
+    expect(three.copies).toBe(1);
   });
 
   it('says when etcd would not survive the host', async () => {
@@ -207,12 +210,10 @@ describe('the choice of a standby', () => {
     one.engine.volumes.set('share', { Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
     one.files.set('/srv/media', LARGE).set('/srv/socket', SOCKET);
     const { standby, problems } = await coverOf(settings);
-    expect([standby, problems[0], two.bundles, three.bundles]).toEqual([
-      null,
-      expect.stringContaining(problem),
-      [],
-      [],
-    ]);
+    expect(standby).toBeNull();
+    expect(problems[0]).toEqual(expect.stringContaining(problem));
+    expect(two.bundles).toEqual([]);
+    expect(three.bundles).toEqual([]);
   });
 
   it('accepts an older file only if the project has left it there, and no container uses it', async () => {

@@ -169,7 +169,9 @@ const record = async () => (await three.deps.failovers.fetch(ctx, 'container.web
 const untilRunsOn = (host: Host) =>
   eventually(async () => {
     const { takeover, node } = await record();
-    expect([host.runs(), node, takeover]).toEqual([true, host.node, undefined]);
+    expect(host.runs()).toBe(true);
+    expect(node).toEqual(host.node);
+    expect(takeover).toBeUndefined();
   });
 
 const untilTakeover = (fields: object) =>
@@ -202,7 +204,8 @@ describe('the decision', () => {
     await one.fail();
     await untilRunsOn(two);
     await twin.fail();
-    expect([(await record()).number, three.engine.changes]).toEqual([1, []]);
+    expect((await record()).number).toBe(1);
+    expect(three.engine.changes).toEqual([]);
   });
 
   it('trap 5: waits for FAILOVER_AFTER', async () => {
@@ -403,7 +406,8 @@ describe('a host whose disk fails', () => {
     one.diskFailingMs = LONG_ENOUGH_MS;
     change();
     await quiet();
-    expect([(await record()).node, one.runs()]).toEqual(['one', true]);
+    expect((await record()).node).toBe('one');
+    expect(one.runs()).toBe(true);
   });
 
   it('keeps its project until the standby is back, and does not take it again when the disk works', async () => {
@@ -417,7 +421,8 @@ describe('a host whose disk fails', () => {
     await untilRunsOn(two);
     one.diskFailingMs = 0;
     await quiet();
-    expect([(await record()).number, one.runs()]).toEqual([1, false]);
+    expect((await record()).number).toBe(1);
+    expect(one.runs()).toBe(false);
   });
 
   it('takes back a project that the standby cannot start, but only when the disk works again', async () => {
@@ -541,7 +546,8 @@ describe('the old host', () => {
     await eventually(() => {
       expect(one.takeovers.problems()['failover']).toContain('does not start container web');
     });
-    expect([one.runs(), one.takeovers.isSettled('container.web')]).toEqual([false, false]);
+    expect(one.runs()).toBe(false);
+    expect(one.takeovers.isSettled('container.web')).toBe(false);
     await put(keys.alive('one'), '{}');
     await untilRunsOn(one);
     await eventually(async () => {
@@ -557,7 +563,8 @@ describe('the old host', () => {
     one.engine.changes.length = 0;
     await one.start();
     await eventually(() => {
-      expect([one.engine.changes, one.list]).toEqual([['remove web'], null]);
+      expect(one.engine.changes).toEqual(['remove web']);
+      expect(one.list).toBeNull();
     });
     expect((await state.range(ctx, failoverKeys.projectEvictions)).entries).toEqual([]);
   });
@@ -658,7 +665,8 @@ describe('the old host', () => {
     const eviction = { schema: 1, name: 'container.vault', to: 'two', volumes: [] };
     await put(failoverKeys.projectEviction('one', eviction.name), JSON.stringify(eviction));
     await quiet();
-    expect([one.engine.containers.size, one.list]).toEqual([1, null]);
+    expect(one.engine.containers.size).toBe(1);
+    expect(one.list).toBeNull();
   });
 
   it('takes over again if the new host is lost before it has a standby', async () => {

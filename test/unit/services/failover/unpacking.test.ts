@@ -186,7 +186,8 @@ describe('a shared tag', () => {
         if (change === 'create a') engine.tags.set('app:latest', 'new');
       };
       await arrive(bundleOf('a', 'old'));
-      expect([engine.containers.get('a')?.imageId, engine.tags.get('app:latest')]).toEqual(['old', 'new']);
+      expect(engine.containers.get('a')?.imageId).toBe('old');
+      expect(engine.tags.get('app:latest')).toBe('new');
     },
   );
 });

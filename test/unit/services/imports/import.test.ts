@@ -63,18 +63,21 @@ function expectContainers({ engine, hosts }: ImportHost, locals: readonly string
 }
 
 async function expectImported(host: ImportHost, db = 'db'): Promise<void> {
-  expect([await host.contentOf('shop_db'), await host.contentOf('shop_files')]).toEqual([db, 'files']);
+  expect(await host.contentOf('shop_db')).toEqual(db);
+  expect(await host.contentOf('shop_files')).toBe('files');
   expect(Object.fromEntries(host.engine.directories)).toEqual({
     [directoryOf('shop_db-original')]: db,
     [directoryOf('shop_files-original')]: 'files',
   });
   const { populating, reservation } = (await host.read('shop_db'))!;
-  expect([populating, reservation]).toEqual([undefined, undefined]);
+  expect(populating).toBeUndefined();
+  expect(reservation).toBeUndefined();
   expectContainers(host, []);
 }
 
 async function expectUnchanged(host: ImportHost): Promise<void> {
-  expect([await host.read('shop_db'), await host.read('shop_files')]).toEqual([null, null]);
+  expect(await host.read('shop_db')).toBeNull();
+  expect(await host.read('shop_files')).toBeNull();
   expect([...host.engine.volumes.keys()]).toEqual(['shop_db', 'shop_files']);
   expect(Object.fromEntries(host.engine.directories)).toEqual({
     [directoryOf('shop_db')]: 'db',
@@ -112,7 +115,8 @@ it('imports a project, touches only the containers that need it, and can be repe
     labels: { ...Labels, [`${COMPOSE}.volume`]: 'db' },
     options: {},
   });
-  expect([repeated, await importShop(host)]).toEqual([begun, { ...begun, operation: null, originals: [] }]);
+  expect(repeated).toEqual(begun);
+  expect(await importShop(host)).toEqual({ ...begun, operation: null, originals: [] });
 });
 
 it('keeps the image of a container whose tag has moved', async () => {
@@ -120,10 +124,8 @@ it('keeps the image of a container whose tag has moved', async () => {
   host.engine.images.set('sha256:2', {});
   host.engine.tags.set('app', 'sha256:2');
   await end(host, importShop(host));
-  expect([host.engine.containers.get('db')?.imageId, host.engine.tags.get('app')]).toEqual([
-    'sha256:1',
-    'sha256:2',
-  ]);
+  expect(host.engine.containers.get('db')?.imageId).toBe('sha256:1');
+  expect(host.engine.tags.get('app')).toBe('sha256:2');
 });
 
 it('imports a directory, and a volume that is bound to one, and leaves that where it is', async () => {
@@ -135,9 +137,12 @@ it('imports a directory, and a volume that is bound to one, and leaves that wher
   await end(host, importVolume(host, { volume: 'uploads', from: '/srv/a', options: { size: '1G' } }));
   const { remark } = await end(host, importVolume(host, { volume: 'bound' }));
   expect(remark).toMatch(/^volume bound has a size of .*, and its original is kept in \/srv\/b$/);
-  expect([await host.contentOf('uploads'), await host.contentOf('bound')]).toEqual(['a', 'b']);
-  expect([(await host.read('uploads'))?.wantedBytes, host.engine.volumes.has('bound')]).toEqual([GIB, false]);
-  expect([host.engine.directories.get('/srv/a'), host.engine.directories.get('/srv/b')]).toEqual(['a', 'b']);
+  expect(await host.contentOf('uploads')).toBe('a');
+  expect(await host.contentOf('bound')).toBe('b');
+  expect((await host.read('uploads'))?.wantedBytes).toEqual(GIB);
+  expect(host.engine.volumes.has('bound')).toBe(false);
+  expect(host.engine.directories.get('/srv/a')).toBe('a');
+  expect(host.engine.directories.get('/srv/b')).toBe('b');
 });
 
 it('refuses a wrong request, and changes nothing', async () => {
@@ -162,7 +167,8 @@ it('refuses a wrong request, and changes nothing', async () => {
   for (const [request, text] of refusals) await expect(importVolume(host, request)).rejects.toThrow(text);
   host.engine.containers.delete('once');
   await expect(importShop(host)).rejects.toThrow('even a stopped one: stranger.');
-  expect([await host.operations(), host.engine.changes]).toEqual([[], []]);
+  expect(await host.operations()).toEqual([]);
+  expect(host.engine.changes).toEqual([]);
 });
 
 it.each([
@@ -235,10 +241,8 @@ it('fails if the files keep changing', async () => {
   host.afterJob = () =>
     void host.engine.directories.set('/srv/log', `${host.engine.directories.get('/srv/log')!}x`);
   const { error } = await end(host, importVolume(host, { volume: 'log', from: '/srv/log' }));
-  expect([error, await host.read('log')]).toEqual([
-    expect.stringContaining('still differs from its copy'),
-    null,
-  ]);
+  expect(error).toEqual(expect.stringContaining('still differs from its copy'));
+  expect(await host.read('log')).toBeNull();
 });
 
 it.each([
@@ -259,12 +263,11 @@ it('keeps the copy if a prune takes the original', async () => {
   const host = await start();
   after(host, 'setAside', 2, () => host.engine.remove(ctx, 'volumes', 'shop_files-original'));
   const { state, remark } = await end(host, importShop(host));
-  expect([state, remark]).toEqual([
-    'failed',
-    expect.stringContaining('the original of shop_files was removed'),
-  ]);
+  expect(state).toBe('failed');
+  expect(remark).toEqual(expect.stringContaining('the original of shop_files was removed'));
   await host.run('one', 'reader', 'shop_files');
-  expect([await host.contentOf('shop_files'), await host.read('shop_db')]).toEqual(['files', null]);
+  expect(await host.contentOf('shop_files')).toBe('files');
+  expect(await host.read('shop_db')).toBeNull();
 });
 
 it('lets no prune take the original between two jobs', async () => {
@@ -309,7 +312,8 @@ it('keeps the configuration of a container that it cannot create, and starts the
   expect(error).toMatch(
     /^the data is imported. But container job does not run: cannot create job.* configuration is in \/var\/lib\/openebs\//,
   );
-  expect([host.engine.usersOf('shop_db'), await host.contentOf('shop_files')]).toEqual([['db'], 'files']);
+  expect(host.engine.usersOf('shop_db')).toEqual(['db']);
+  expect(await host.contentOf('shop_files')).toBe('files');
   expect(host.hosts.one.leftFiles()).toHaveLength(1);
 });
 
@@ -376,7 +380,8 @@ it.each<[string, (host: ImportHost) => unknown]>([
     await removeOriginal(host);
     await act(host);
   });
-  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+  expect(state).toBe('failed');
+  expect(await host.contentOf('shop_db')).toBe('db');
   expect(remark).toContain('the original of shop_db was removed');
 });
 
@@ -390,7 +395,8 @@ it('does not copy what a slow prune has left of the original', async () => {
     return undefined;
   });
   const { state } = await end(host, importShop(host));
-  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+  expect(state).toBe('failed');
+  expect(await host.contentOf('shop_db')).toBe('db');
 });
 
 it('goes on, and says so, if the original is removed after the point of no return', async () => {
@@ -450,10 +456,8 @@ it.each(['succeeded', 'failed'])(
       return state === 'failed' ? fail() : undefined;
     });
     expect((await end(host, importShop(host))).state).toBe(state);
-    expect([engine.containers.has('job'), [...engine.containers.get('db')!.networks.keys()]]).toEqual([
-      false,
-      ['back'],
-    ]);
+    expect(engine.containers.has('job')).toBe(false);
+    expect([...engine.containers.get('db')!.networks.keys()]).toEqual(['back']);
     await addContainer(host, 'job', {});
     expectContainers(host, state === 'failed' ? ['shop_db'] : []);
   },
@@ -494,10 +498,8 @@ it('keeps the files of a local volume that Docker has created while the plugin w
   expect(remark).toContain('the local volume shop_db-meanwhile has what containers wrote');
   const kept = ['original', 'meanwhile'].map((one) => engine.directories.get(directoryOf(`shop_db-${one}`)));
   expect([await host.contentOf('shop_db'), ...kept]).toEqual(['db', 'db', 'late']);
-  expect([engine.usersOf('shop_db').toSorted(), engine.localsOf('stranger')]).toEqual([
-    ['db', 'stranger'],
-    [],
-  ]);
+  expect(engine.usersOf('shop_db').toSorted()).toEqual(['db', 'stranger']);
+  expect(engine.localsOf('stranger')).toEqual([]);
 });
 
 async function addBoundVolume({ engine }: ImportHost, name: string, device: string): Promise<void> {
@@ -517,7 +519,8 @@ it('starts the containers with a remark if it cannot copy the last changes of a 
   };
   const { remark } = await end(host, importVolume(host, { volume: 'log' }));
   expect(remark).toContain('volume log may lack the last changes in /srv/log');
-  expect([engine.usersOf('log'), engine.localsOf('reader')]).toEqual([['reader'], []]);
+  expect(engine.usersOf('log')).toEqual(['reader']);
+  expect(engine.localsOf('reader')).toEqual([]);
 });
 
 it('copies nothing if the pool has no room for all volumes together', async () => {
@@ -564,7 +567,9 @@ it('refuses a directory that containers write to through its parent or a bound v
 it('chooses a size with room for as many bytes and files again', () => {
   const sizeOf = (bytes: number, files: number) =>
     Number(chooseSize('db', { bytes, files }, undefined, 10 * GIB)) / GIB;
-  expect([sizeOf(GIB, 1), sizeOf(20.1 * GIB, 1), sizeOf(GIB, 2 ** 20)]).toEqual([10, 51, 32]);
+  expect(sizeOf(GIB, 1)).toBe(10);
+  expect(sizeOf(20.1 * GIB, 1)).toBe(51);
+  expect(sizeOf(GIB, 2 ** 20)).toBe(32);
   expect(() => chooseSize('db', { bytes: 2 * GIB, files: 1 }, '1G', GIB)).toThrow(
     'take 2 GiB: choose a larger size',
   );

@@ -129,7 +129,8 @@ it('moves a volume in use only with --restart, and names its containers as what 
     state: 'succeeded',
     remark: 'host one: its containers still use db. Run them on another host',
   });
-  expect([cluster.worldOf('one').backing.size, cluster.running()]).toEqual([0, ['app']]);
+  expect(cluster.worldOf('one').backing.size).toBe(0);
+  expect(cluster.running()).toEqual(['app']);
   expect(await cluster.contentOf('db')).toBe('data of db');
 });
 
@@ -171,7 +172,8 @@ it('moves all volumes of the host, and names what else it has', async () => {
   const cluster = await DrainCluster.start();
   await cluster.on('one', ({ service }) => service.remove(ctx, 'mail'));
   const { state, remark } = await cluster.ended(await cluster.drain());
-  expect([state, await cluster.moves()]).toEqual(['succeeded', ['db succeeded', 'wiki succeeded']]);
+  expect(state).toBe('succeeded');
+  expect(await cluster.moves()).toEqual(['db succeeded', 'wiki succeeded']);
   expect(remark).toContain("volumes of Docker's own driver: cache");
 });
 

@@ -42,7 +42,8 @@ async function restart(node: Node): Promise<void> {
 async function untilOnlyOn(node: Node): Promise<void> {
   await vi.waitFor(async () => {
     const volume = await cluster.read('db');
-    expect([volume?.replicas, volume?.reservation]).toMatchObject([[{ node, state: 'ready' }], undefined]);
+    expect(volume?.replicas).toMatchObject([{ node, state: 'ready' }]);
+    expect(volume?.reservation).toBeUndefined();
     expect(cluster.partsOf(id)).toEqual(node === 'one' ? STAYED : MOVED);
   }, POLLING);
 }
@@ -85,7 +86,8 @@ it.each([
   await restart(node);
   expect(await cluster.ended(move)).toMatchObject({ state: 'succeeded' });
   await untilOnlyOn('two');
-  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['last words', ['app']]);
+  expect(await cluster.contentOf('db')).toBe('last words');
+  expect(cluster.running()).toEqual(['app']);
 });
 
 it('repeats its last pass after a restart, because the host may have mounted the volume from an old cache', async () => {
@@ -129,11 +131,10 @@ it('gives up and starts the containers if the new host is lost while they are st
     return Promise.resolve();
   };
   const { state, error } = await cluster.ended(await cluster.beginMove({ restart: true }, 'one'));
-  expect([state, error]).toEqual([
-    'failed',
-    expect.stringContaining('host two is unavailable, so volume db stays'),
-  ]);
-  expect([cluster.running(), cluster.partsOf(id)]).toEqual([['app'], [...STAYED, 'two: received']]);
+  expect(state).toBe('failed');
+  expect(error).toEqual(expect.stringContaining('host two is unavailable, so volume db stays'));
+  expect(cluster.running()).toEqual(['app']);
+  expect(cluster.partsOf(id)).toEqual([...STAYED, 'two: received']);
   await restart('two');
   await untilOnlyOn('one');
 });
@@ -173,7 +174,8 @@ it('returns with its containers if the new host has lost what it had received', 
   await restart('two');
   expect((await cluster.ended(move)).error).toContain('The volume returns to pool default of host one');
   await untilOnlyOn('one');
-  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['first', ['app']]);
+  expect(await cluster.contentOf('db')).toBe('first');
+  expect(cluster.running()).toEqual(['app']);
 });
 
 it('returns if the new pool keeps failing', async () => {
@@ -214,7 +216,8 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   const report = () =>
     findOrphanedItems(ctx, { ...deps, engine, roles: { list: () => Promise.resolve([]) } });
   await cluster.tidy('one');
-  expect([cluster.partsOf(id), await report()]).toEqual([['one: marked', ...MOVED], []]);
+  expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
+  expect(await report()).toEqual([]);
   await removeNode('two');
   await vi.waitUntil(() => !deps.records.isOfCluster('two'), POLLING);
   cluster.away.clear();
@@ -298,7 +301,8 @@ it('corrects records from before the move, also while the old host is unavailabl
   await restart('one');
   await cluster.stop('app');
   await cluster.run('one', 'other', 'db');
-  expect([await cluster.contentOf('db'), cluster.partsOf(id)]).toEqual(['second', MOVED]);
+  expect(await cluster.contentOf('db')).toBe('second');
+  expect(cluster.partsOf(id)).toEqual(MOVED);
 });
 
 it.each(OLD_HOST_POINTS)('keeps later writes if the records return to %s', async (point) => {

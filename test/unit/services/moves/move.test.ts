@@ -46,7 +46,8 @@ it('moves an unused volume with its snapshots in one pass, and leaves nothing be
   expect(volume?.replicas).toMatchObject([{ node: 'two', state: 'ready', generation: 2 }]);
   expect(volume?.reservation).toBeUndefined();
   expect(cluster.partsOf(id)).toEqual(['two: data', 'two: target', 'two: @old']);
-  expect([await cluster.contentOf('db'), passesOn('two')]).toEqual(['second', [`receiveLast ${id}`]]);
+  expect(await cluster.contentOf('db')).toBe('second');
+  expect(passesOn('two')).toEqual([`receiveLast ${id}`]);
   expect(cluster.events).toContainEqual(
     expect.objectContaining({ type: 'volume', action: 'move', actorId: 'db' }),
   );
@@ -73,10 +74,8 @@ it('moves a volume back to a host that it has left', async () => {
   await cluster.move();
   await cluster.write('db', 'second');
   expect(await cluster.move({ node: 'one' })).toMatchObject({ state: 'succeeded' });
-  expect([await cluster.contentOf('db'), cluster.partsOf(id)]).toEqual([
-    'second',
-    ['one: data', 'one: target'],
-  ]);
+  expect(await cluster.contentOf('db')).toBe('second');
+  expect(cluster.partsOf(id)).toEqual(['one: data', 'one: target']);
   expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: 'one', generation: 3 }]);
 });
 
@@ -129,7 +128,8 @@ it('lets no container start during its only pass, and follows a repeated request
 it('moves once if two hosts begin at the same time', async () => {
   const begun = await Promise.all([cluster.beginMove({}, 'one'), cluster.beginMove({}, 'two')]);
   for (const move of begun) expect(await cluster.ended(move)).toMatchObject({ state: 'succeeded' });
-  expect([passesOn('two').length, cluster.partsOf(id)]).toEqual([1, ['two: data', 'two: target']]);
+  expect(passesOn('two').length).toBe(1);
+  expect(cluster.partsOf(id)).toEqual(['two: data', 'two: target']);
 });
 
 it.each(['one', 'two'] as const)(
@@ -142,7 +142,8 @@ it.each(['one', 'two'] as const)(
     };
     expect(await cluster.move({ restart: true })).toMatchObject({ state: 'succeeded' });
     expect(cluster.actions).toEqual(['stop app', `receive ${id}`, 'start app']);
-    expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['last words', ['app']]);
+    expect(await cluster.contentOf('db')).toBe('last words');
+    expect(cluster.running()).toEqual(['app']);
     expect(cluster.worldOf(node).devices.get(id)?.kind).toBe(node === 'two' ? 'direct' : 'iscsi');
   },
 );
@@ -154,7 +155,8 @@ it('is canceled while containers are stopped: they run again, and the new host k
     await cluster.on('two', ({ operations }) => operations.cancel(ctx, move!.id));
   };
   expect(await cluster.move({ restart: true })).toMatchObject({ state: 'canceled' });
-  expect([cluster.running(), cluster.partsOf(id)]).toEqual([['app'], ['one: data', 'one: target']]);
+  expect(cluster.running()).toEqual(['app']);
+  expect(cluster.partsOf(id)).toEqual(['one: data', 'one: target']);
   expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: 'one', generation: 1 }]);
 });
 
@@ -166,9 +168,11 @@ it.each(['first', 'last'])(
     world.fullPool = pass === 'first';
     cluster.whileStopping = () => Promise.resolve(void (world.fullPool = true));
     const { state, error } = await cluster.move({ restart: true });
-    expect([state, error]).toEqual(['failed', expect.stringContaining('pool default')]);
+    expect(state).toBe('failed');
+    expect(error).toEqual(expect.stringContaining('pool default'));
     expect(cluster.actions).toEqual(pass === 'first' ? [] : ['stop app', 'start app']);
-    expect([cluster.running(), cluster.partsOf(id)]).toEqual([['app'], ['one: data', 'one: target']]);
+    expect(cluster.running()).toEqual(['app']);
+    expect(cluster.partsOf(id)).toEqual(['one: data', 'one: target']);
   },
 );
 
@@ -180,7 +184,8 @@ it('moves a volume out of a full pool', async () => {
 it('fails instead of waiting if the data is lost', async () => {
   cluster.worldOf('one').backing.delete(id);
   const { state, error } = await cluster.move();
-  expect([state, error]).toEqual(['failed', expect.stringContaining('is missing')]);
+  expect(state).toBe('failed');
+  expect(error).toEqual(expect.stringContaining('is missing'));
 });
 
 it('waits after its first pass for an operation that stops the containers itself', async () => {
@@ -202,10 +207,12 @@ it('waits after its first pass for an operation that stops the containers itself
   await put('copying');
   const move = await cluster.beginMove({ parent: { id: other.id, child: 'db', step: 'stopped' } });
   await cluster.on('two', ({ operations }) => operations.awaitStep(ctx, { id: move.id, step: COPIED }));
-  expect([passesOn('two'), cluster.running()]).toEqual([[`receive ${id}`], ['app']]);
+  expect(passesOn('two')).toEqual([`receive ${id}`]);
+  expect(cluster.running()).toEqual(['app']);
   await cluster.write('db', 'last words');
   await cluster.stop('app');
   await put('stopped');
   expect(await cluster.ended(move)).toMatchObject({ state: 'succeeded' });
-  expect([await cluster.contentOf('db'), cluster.actions]).toEqual(['last words', []]);
+  expect(await cluster.contentOf('db')).toBe('last words');
+  expect(cluster.actions).toEqual([]);
 });

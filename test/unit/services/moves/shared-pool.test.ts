@@ -34,7 +34,8 @@ async function untilOnlyIn(pool: string): Promise<void> {
   await vi.waitFor(async () => {
     const volume = await cluster.read('db');
     const replica = { node: isShared ? null : 'one', pool, state: 'ready' };
-    expect([volume?.replicas, volume?.reservation]).toMatchObject([[replica], undefined]);
+    expect(volume?.replicas).toMatchObject([replica]);
+    expect(volume?.reservation).toBeUndefined();
     const parts = cluster.partsOf(id).filter((part) => !part.includes('@'));
     expect(parts).toEqual(isShared ? ['shared: data'] : ['one: data', 'one: target']);
     expect(await cluster.idKeysOf(id)).toEqual([isShared ? 'shared-volumes' : 'targets']);
@@ -84,7 +85,8 @@ describe.each([
     });
     await untilOnlyIn(request.pool);
     expect(cluster.partsOf(id).filter((part) => part.includes('@'))).toHaveLength(1);
-    expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['last words', ['app']]);
+    expect(await cluster.contentOf('db')).toBe('last words');
+    expect(cluster.running()).toEqual(['app']);
   });
 
   it.each(POINTS)('goes on after a crash %s, whatever the other host tidies', async (point) => {
@@ -170,10 +172,8 @@ it.each<FailPoint>(['before move record', 'before acceptReplica'])(
     await removeNode('one', 'two');
     await cluster.tidy('two');
     await cluster.run('two', 'app', 'db');
-    expect([(await cluster.read('db'))?.replicas, await cluster.contentOf('db')]).toMatchObject([
-      [{ node: null, generation: 3 }],
-      'first',
-    ]);
+    expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: null, generation: 3 }]);
+    expect(await cluster.contentOf('db')).toBe('first');
   },
 );
 
@@ -191,7 +191,8 @@ it('lets another host accept a volume in the pool if its old host is lost after 
 
 it('takes snapshots without the host that was lost in the middle of one', async () => {
   await create(SHARED_POOL);
-  expect([await relieve('one'), await relieve('two')]).toEqual([[], []]);
+  expect(await relieve('one')).toEqual([]);
+  expect(await relieve('two')).toEqual([]);
   cluster.hosts.one.atPoint = (reached) => reached === 'before snapshot commit';
   const request = { volumes: ['db'], subject: 'db', kind: 'manual', name: 'lost' } as const;
   const lost = await cluster.on('two', ({ snapshots }) => snapshots.service.begin(ctx, request));
@@ -218,11 +219,9 @@ it('lets a lost host clean up its canceled operation when it returns, and contro
   cluster.away.clear();
   await cluster.restart('one');
   await expect.poll(() => cluster.operations()).toMatchObject([{ state: 'canceled', ending: null }]);
-  expect([cluster.partsOf(id), await relieve('two'), await relieve('one')]).toEqual([
-    ['shared: data'],
-    [],
-    ['db'],
-  ]);
+  expect(cluster.partsOf(id)).toEqual(['shared: data']);
+  expect(await relieve('two')).toEqual([]);
+  expect(await relieve('one')).toEqual(['db']);
 });
 
 it('refuses to populate a volume with files that do not fit beside the snapshot of the former ones', async () => {

@@ -82,9 +82,12 @@ const projectFiles = (node: Node) => {
 async function expectOnlyOn(node: Node): Promise<void> {
   const other = node === 'one' ? 'two' : 'one';
   const { containers, networks } = cluster[other].engine;
-  expect([cluster.running(node), containers.size, networks.size]).toEqual([BOTH, 0, 0]);
+  expect(cluster.running(node)).toEqual(BOTH);
+  expect(containers.size).toBe(0);
+  expect(networks.size).toBe(0);
   expect(policiesOn(node)).toEqual([{ Name: 'always' }, { Name: 'always' }]);
-  expect([ownTags(other), projectFiles(other)]).toEqual([[], []]);
+  expect(ownTags(other)).toEqual([]);
+  expect(projectFiles(other)).toEqual([]);
   expect([...ownTags(node), ...projectFiles(node)].filter((name) => /sent|move/.test(name))).toEqual([]);
   expect(await cluster[node].up(file)).toEqual([]);
   expect(cluster.doubleStarts).toEqual([]);
@@ -128,7 +131,8 @@ describe('a move', () => {
       ...['two: start shop-db', 'two: start shop-web', 'one: remove shop-web', 'one: remove shop-db'],
     ]);
     expect(events.lastIndexOf('first pass of files')).toBeLessThan(events.indexOf('one: stop shop-web'));
-    expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['two', 'two']);
+    expect(await cluster.storedOn('data')).toBe('two');
+    expect(await cluster.storedOn('files')).toBe('two');
     expect(cluster.files.two).toEqual(cluster.files.one);
     expect(cluster.two.engine.volumes.get('data')).toMatchObject({
       Labels: { 'com.docker.compose.project': 'shop' },
@@ -155,7 +159,8 @@ describe('a move', () => {
     await cluster.one.engine.stopContainer(ctx, 'shop-web');
     release();
     expect(await ended(begun)).toMatchObject({ state: 'succeeded' });
-    expect([cluster.running('two'), cluster.two.engine.containers.size]).toEqual([['shop-db'], 2]);
+    expect(cluster.running('two')).toEqual(['shop-db']);
+    expect(cluster.two.engine.containers.size).toBe(2);
   });
 
   it('begins on any host, is the same move when it is repeated, and has nothing to do afterwards', async () => {
@@ -310,7 +315,8 @@ describe('before anything stops, a move', () => {
     await prepare();
     cluster.history.length = 0;
     await expect(begin({ force: true })).rejects.toThrow(text);
-    expect([cluster.history, projectFiles('one')]).toEqual([[], []]);
+    expect(cluster.history).toEqual([]);
+    expect(projectFiles('one')).toEqual([]);
   });
 
   const losses: Record<string, () => unknown> = {
@@ -366,7 +372,8 @@ describe('before anything stops, a move', () => {
       const others = cluster.two.engine.containers.size;
       release();
       const { error, remark } = await ended(begun);
-      expect([error, remark]).toEqual([expect.stringContaining(text), 'project shop stays on host one']);
+      expect(error).toEqual(expect.stringContaining(text));
+      expect(remark).toBe('project shop stays on host one');
       expect(cluster.history.filter((one) => one.includes('stop'))).toEqual([]);
       expect(cluster.two.engine.containers.size).toBe(others);
     },
@@ -391,11 +398,13 @@ describe('a project runs on its old host again', () => {
     const before = ids();
     prepare();
     const { state, error, remark } = await ended(begin());
-    expect([state, error]).toEqual(['failed', `project shop does not start on host two: ${text}`]);
+    expect(state).toBe('failed');
+    expect(error).toBe(`project shop does not start on host two: ${text}`);
     expect(remark).toMatch(
       /^project shop runs on host one again\. Host two now stores data, files, .*project move shop one/,
     );
-    expect([ids(), cluster.files.two.has(COMPOSE_FILE)]).toEqual([before, false]);
+    expect(ids()).toEqual(before);
+    expect(cluster.files.two.has(COMPOSE_FILE)).toBe(false);
     await expectOnlyOn('one');
     cluster.two.engine.failing = '';
     cluster.two.engine.troubles.clear();
@@ -416,7 +425,8 @@ describe('a project runs on its old host again', () => {
       'one: stop shop-db',
       'one: start shop-db',
     ]);
-    expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['one', 'one']);
+    expect(await cluster.storedOn('data')).toBe('one');
+    expect(await cluster.storedOn('files')).toBe('one');
     await expectOnlyOn('one');
   });
 
@@ -512,14 +522,16 @@ describe('a project runs on its old host again', () => {
       await untilSaid(begun, 'error', 'cannot reach host two');
       await operations.cancel(ctx, begun.operation!);
       await untilSaid(begun, 'remark', 'may run on host two, so it stays stopped here');
-      expect([cluster.running('one'), cluster.running('two')]).toEqual([[], ['shop-db']]);
+      expect(cluster.running('one')).toEqual([]);
+      expect(cluster.running('two')).toEqual(['shop-db']);
       if (how === 'answers again') cluster.away.clear();
       else {
         cluster.two.engine.containers.clear();
         await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('two') }] });
       }
       expect(await ended(begun)).toMatchObject({ state: 'canceled' });
-      expect([cluster.running('one'), cluster.running('two')]).toEqual([BOTH, []]);
+      expect(cluster.running('one')).toEqual(BOTH);
+      expect(cluster.running('two')).toEqual([]);
     },
   );
 });
@@ -577,7 +589,8 @@ describe('a plugin that is killed', () => {
       if (state === 'canceled') await two.process.operations.cancel(ctx, operation!);
       await one.start();
       expect(await one.settled()).toMatchObject({ state });
-      expect([cluster.running('one'), cluster.running('two')]).toEqual([[], BOTH]);
+      expect(cluster.running('one')).toEqual([]);
+      expect(cluster.running('two')).toEqual(BOTH);
       expect(files.two.get(COMPOSE_FILE)).toBe('updated');
     },
   );

@@ -251,7 +251,9 @@ describe('a rollback', () => {
     fillPool();
     await beginRollback('good');
     expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
-    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+    expect(stateOf()).toEqual(after);
+    expect(await keptTags()).toEqual(tags);
+    expect(await snapshotNames()).toEqual(['good']);
     expect(shop.host.ownEvents.at(-1)).toEqual({
       type: 'operation',
       action: 'fail',
@@ -276,7 +278,9 @@ describe('a rollback', () => {
     await shop.process.operations.cancel(ctx, operation);
     expect(await shop.settled()).toMatchObject({ state: 'canceled' });
     expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
-    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+    expect(stateOf()).toEqual(after);
+    expect(await keptTags()).toEqual(tags);
+    expect(await snapshotNames()).toEqual(['good']);
   });
 
   it.for([
@@ -314,7 +318,8 @@ describe('a rollback', () => {
     shop.whileCopying = () => shop.up({ ...second, db: { ...db, image: 'db:2', password: 'other' } });
     await beginRollback('good');
     expect((await shop.settled())?.error).toContain('somebody has created shop-db while the rollback');
-    expect([stateOf().data, await snapshotNames()]).toEqual([['new rows', 'new files'], ['good']]);
+    expect(stateOf().data).toEqual(['new rows', 'new files']);
+    expect(await snapshotNames()).toEqual(['good']);
   });
 
   it('is in the journal, like a snapshot and its removal', async () => {
@@ -442,7 +447,9 @@ describe('a rollback after new volumes have taken the names', () => {
     await replaceVolumes();
     shop.engine.volumes.set('data', { Driver: 'openebs', Labels: { ...labels, hash: 'of newer files' } });
     const { keptAs, setAside, volumes } = await succeeded(beginRollback('good', first));
-    expect([stateOf().data, volumes, inTrash()]).toEqual([['old rows', 'old files'], ['data', 'files'], []]);
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+    expect(volumes).toEqual(['data', 'files']);
+    expect(inTrash()).toEqual([]);
     expect(setAside.map(({ newName }) => shop.contents.get(newName))).toEqual(['new rows', 'new files']);
     expect(volumeNames()).toEqual(['data', `data-${keptAs}`, 'files', `files-${keptAs}`]);
     expect(shop.engine.volumes.get('data')?.['Labels']).toEqual(labels);
@@ -460,7 +467,8 @@ describe('a rollback after new volumes have taken the names', () => {
     await replaceVolumes();
     const { keptAs } = await succeeded(beginRollback('good', first));
     await shop.service.remove(ctx, 'shop', keptAs);
-    expect([namesInVolume('data'), namesInVolume(`data-${keptAs}`)]).toEqual([['good'], []]);
+    expect(namesInVolume('data')).toEqual(['good']);
+    expect(namesInVolume(`data-${keptAs}`)).toEqual([]);
     expect(shop.contents.get(`data-${keptAs}`)).toBe('new rows');
   });
 
@@ -471,7 +479,9 @@ describe('a rollback after new volumes have taken the names', () => {
     await expect(beginRollback('good', first)).rejects.toThrow(
       /its volume files was removed, and is no longer in the trash \(the present volume files is another one\); [^;]*volume restore \w+ data-good"$/,
     );
-    expect([shop.engine.changes, inTrash(), volumeNames()]).toEqual([[], ['data'], ['data', 'files']]);
+    expect(shop.engine.changes).toEqual([]);
+    expect(inTrash()).toEqual(['data']);
+    expect(volumeNames()).toEqual(['data', 'files']);
   });
 
   it('finds a former volume that the user has restored under another name', async () => {
@@ -488,7 +498,8 @@ describe('a rollback after new volumes have taken the names', () => {
     await replaceVolumes();
     await shop.createVolume('data-good', 'a clone');
     await succeeded(beginRollback('good', first));
-    expect([stateOf().data, shop.contents.get('data-good')]).toEqual([['old rows', 'old files'], 'a clone']);
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+    expect(shop.contents.get('data-good')).toBe('a clone');
   });
 
   it('takes no volume from a stopped container outside of the project', async () => {
@@ -505,7 +516,8 @@ describe('a rollback after new volumes have taken the names', () => {
     await replaceVolumes();
     [shop.room, shop.exchanges] = [0, ['data-good', 'files-good']];
     const { keptAs } = await succeeded(beginRollback('good', first));
-    expect([stateOf().data, namesInVolume(`data-${keptAs}`)]).toEqual([['old rows', 'old files'], []]);
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+    expect(namesInVolume(`data-${keptAs}`)).toEqual([]);
     expect((await shop.settled())?.remark).toContain('no room for a snapshot of the newer volume data');
     expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
 
@@ -571,7 +583,8 @@ describe('a snapshot that cannot be used', () => {
     const old = shop.engine.tags.get('web:latest')!;
     shop.engine.imageFacts.set(old, { RepoDigests: ['openebs-kept@sha256:1', 'web@sha256:2'] });
     await succeeded(beginSnapshot('good'));
-    expect([(await listed())[0]?.usable, await problems()]).toEqual(['yes', []]);
+    expect((await listed())[0]?.usable).toBe('yes');
+    expect(await problems()).toEqual([]);
     shop.pull('web:latest', 'new');
     await shop.up(first);
     pruneAll();
@@ -652,7 +665,8 @@ describe('a rollback whose command was killed', () => {
     expect((await shop.settled())?.error).toContain(remedy);
     expect(await problems()).toEqual([expect.stringContaining(`restore the files: ${remedy}`)]);
     expect(await succeeded(beginRollback('good'))).toEqual({ ...begun, lacksOnlyFiles: true });
-    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+    expect(shop.contents.get('data')).toBe('written since');
+    expect(await problems()).toEqual([]);
     await succeeded(beginRollback('good'));
     expect(shop.contents.get('data')).toBe('old rows');
   });
@@ -665,7 +679,8 @@ describe('a rollback whose command was killed', () => {
     await succeeded(beginSnapshot('later', second));
     expect(await problems()).toHaveLength(1);
     expect(await beginRollback('good')).toMatchObject({ lacksOnlyFiles: true });
-    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+    expect(shop.contents.get('data')).toBe('written since');
+    expect(await problems()).toEqual([]);
   });
 
   it('lets the provider refuse the same update, but not one with other files', async () => {
@@ -706,7 +721,8 @@ describe('a snapshot', () => {
     expect(shown).not.toContain('top-secret');
     expect(shown).not.toContain(configurationOf(first).files[0]!.copy!.base64);
     const modeOf = (file: string) => statSync(join(shop.directory, file)).mode & 0o777;
-    expect([modeOf('shop'), modeOf('shop/snapshot-good.json')]).toEqual([0o700, 0o600]);
+    expect(modeOf('shop')).toBe(0o700);
+    expect(modeOf('shop/snapshot-good.json')).toBe(0o600);
   });
 
   it('does not follow paths that the image of a container has set', async () => {
@@ -739,7 +755,8 @@ describe('a snapshot', () => {
     await succeeded(beginSnapshot('two'));
     expect(await keptTags()).toHaveLength(3);
     await shop.service.remove(ctx, 'shop', 'one');
-    expect([await snapshotNames(), namesInVolume('data')]).toEqual([['two'], ['two']]);
+    expect(await snapshotNames()).toEqual(['two']);
+    expect(namesInVolume('data')).toEqual(['two']);
     expect(await keptTags()).toHaveLength(2);
     await expect(shop.service.remove(ctx, 'shop', 'one')).rejects.toMatchObject({ code: 'not_found' });
   });
@@ -973,10 +990,8 @@ describe('an update', () => {
     shop.beforeVolumeWork = () => (duringCopy = running());
     const name = nameOf(await beginUpdate(edited('a')));
     await untilHandover();
-    expect([duringCopy, running()]).toEqual([
-      ['shop-web', 'shop-mail'],
-      ['shop-web', 'shop-mail'],
-    ]);
+    expect(duringCopy).toEqual(['shop-web', 'shop-mail']);
+    expect(running()).toEqual(['shop-web', 'shop-mail']);
     await succeeded(shop.up(edited('a')));
     await succeeded(beginRollback(name));
     expect(running()).toContain('shop-db');
@@ -997,7 +1012,9 @@ describe('an update', () => {
     await beginUpdate(edited('a'));
     expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
     expect(shop.engine.changes).toContain('stop shop-db');
-    expect([running().length, await snapshotNames(), await keptTags()]).toEqual([3, [], []]);
+    expect(running().length).toBe(3);
+    expect(await snapshotNames()).toEqual([]);
+    expect(await keptTags()).toEqual([]);
     shop.beforeVolumeWork = () => undefined;
     expect(await succeeded(beginUpdate(edited('a'), { starts: [] }))).toHaveProperty('snapshot');
   });
@@ -1031,11 +1048,9 @@ describe('a plugin that is killed', () => {
   it('in a snapshot finishes it, or leaves nothing of it', async () => {
     const check = async () => {
       if ((await snapshotNames()).length === 0) await succeeded(beginSnapshot('good'));
-      expect([await snapshotNames(), namesInVolume('data'), namesInVolume('files')]).toEqual([
-        ['good'],
-        ['good'],
-        ['good'],
-      ]);
+      expect(await snapshotNames()).toEqual(['good']);
+      expect(namesInVolume('data')).toEqual(['good']);
+      expect(namesInVolume('files')).toEqual(['good']);
       expect(await keptTags()).toHaveLength(2);
     };
     const points = await atEachPoint(
@@ -1078,7 +1093,8 @@ describe('a plugin that is killed', () => {
       await replaceVolumes();
     };
     const check = async () => {
-      expect([stateOf().data, inTrash()]).toEqual([['old rows', 'old files'], []]);
+      expect(stateOf().data).toEqual(['old rows', 'old files']);
+      expect(inTrash()).toEqual([]);
       await succeeded(beginRollback((await snapshotNames())[1]!, first));
       expect(stateOf().data).toEqual(['new rows', 'new files']);
     };
@@ -1090,7 +1106,9 @@ describe('a plugin that is killed', () => {
     const remove = () => shop.service.remove(ctx, 'shop', 'good');
     const check = async () => {
       await remove();
-      expect([namesInVolume('data'), namesInVolume('files'), await keptTags()]).toEqual([[], [], []]);
+      expect(namesInVolume('data')).toEqual([]);
+      expect(namesInVolume('files')).toEqual([]);
+      expect(await keptTags()).toEqual([]);
       expect(readdirSync(join(shop.directory, 'shop'))).toEqual([]);
     };
     const points = await atEachPoint(() => succeeded(beginSnapshot('good')), remove, check);

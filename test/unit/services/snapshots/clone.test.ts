@@ -66,7 +66,8 @@ it.each<[Node, string, string]>([
     await create(cluster, { from }, node);
     expect(await cluster.read('copy')).toMatchObject({ status: 'ready', from, replicas: [{ node: 'one' }] });
     await cluster.run('two', 'reader', 'copy');
-    expect([await cluster.contentOf('copy'), await cluster.snapshotsOf('db')]).toEqual([content, ['first']]);
+    expect(await cluster.contentOf('copy')).toEqual(content);
+    expect(await cluster.snapshotsOf('db')).toEqual(['first']);
     expect(cluster.events.at(-1)).toMatchObject({ action: 'clone', actorId: from });
   },
 );
@@ -107,7 +108,8 @@ it.each<[Record<string, string>, string]>([
 ])('refuses %j, and leaves no volume', async (options, error) => {
   const cluster = await start();
   await expect(create(cluster, options)).rejects.toThrow(error);
-  expect([await cluster.read('copy'), cluster.world.backing.size]).toEqual([null, 1]);
+  expect(await cluster.read('copy')).toBeNull();
+  expect(cluster.world.backing.size).toBe(1);
 });
 
 it('does not hold the writers of its origin for long, but copies one that nobody uses', async () => {
@@ -139,7 +141,8 @@ it('creates two clones of one volume at once', async () => {
     create(cluster, { from: 'db' }, 'one', 'left'),
     create(cluster, { from: 'db' }, 'two', 'right'),
   ]);
-  expect([await cluster.contentOf('left'), await cluster.contentOf('right')]).toEqual(['new', 'new']);
+  expect(await cluster.contentOf('left')).toBe('new');
+  expect(await cluster.contentOf('right')).toBe('new');
 });
 
 it('accepts the same create again after its origin is gone and an option was updated', async () => {
@@ -150,10 +153,8 @@ it('accepts the same create again after its origin is gone and an option was upd
   await remove(cluster, 'db', true);
   await cluster.on('one', ({ deps }) => updateVolume(ctx, deps, 'copy', { snapshots: 'hourly:2' }));
   await create(cluster, options);
-  expect([
-    await cluster.contentOf('copy'),
-    snapshotFields.of((await cluster.read('copy'))!).snapshotSchedule,
-  ]).toEqual(['own', 'hourly:2']);
+  expect(await cluster.contentOf('copy')).toBe('own');
+  expect(snapshotFields.of((await cluster.read('copy'))!).snapshotSchedule).toBe('hourly:2');
   await expect(create(cluster, { from: 'db@second' })).rejects.toThrow('already exists with other options');
 });
 
@@ -210,7 +211,8 @@ it.each([false, true])(
     expect(await cluster.ended(await lastClone(cluster))).toMatchObject({
       error: 'volume copy was removed meanwhile',
     });
-    expect([cluster.world.backing.size, await cluster.snapshotsOf('db')]).toEqual([1, ['first']]);
+    expect(cluster.world.backing.size).toBe(1);
+    expect(await cluster.snapshotsOf('db')).toEqual(['first']);
   },
 );
 
@@ -231,6 +233,7 @@ it.each<FailPoint>([
     async () => (await cluster.operations()).every(({ state }) => state !== 'running'),
     POLLING,
   );
-  expect([await cluster.contentOf('copy'), await cluster.snapshotsOf('db')]).toEqual(['new', ['first']]);
+  expect(await cluster.contentOf('copy')).toBe('new');
+  expect(await cluster.snapshotsOf('db')).toEqual(['first']);
   expect(await lastClone(cluster)).toMatchObject({ state: 'succeeded' });
 });

@@ -99,11 +99,9 @@ it('creates a volume that nobody can use until it is complete', async () => {
   goOn();
   expect(await cluster.ended(operation)).toMatchObject({ state: 'succeeded' });
   const volume = await cluster.read('copy');
-  expect([volume?.updated, volume?.reservation, cluster.registered]).toEqual([
-    ['adapted'],
-    undefined,
-    ['copy'],
-  ]);
+  expect(volume?.updated).toEqual(['adapted']);
+  expect(volume?.reservation).toBeUndefined();
+  expect(cluster.registered).toEqual(['copy']);
   await cluster.on('two', ({ deps }) => deps.records.fetch(ctx, 'copy'));
   await cluster.run('two', 'app', 'copy');
   expect(await cluster.contentOf('copy')).toBe('new');
@@ -121,8 +119,10 @@ it('keeps the former data as a snapshot, and restarts the containers only if it 
   goOn();
   const { state, remark } = await cluster.ended(operation);
   const [kept = ''] = await cluster.snapshotsOf('db');
-  expect([state, remark]).toEqual(['succeeded', `the replaced data is kept as db@${kept}`]);
-  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['new', ['app']]);
+  expect(state).toBe('succeeded');
+  expect(remark).toBe(`the replaced data is kept as db@${kept}`);
+  expect(await cluster.contentOf('db')).toBe('new');
+  expect(cluster.running()).toEqual(['app']);
   const request = { volumes: ['db'], subject: 'db', snapshot: kept, restart: true };
   await cluster.ended(await cluster.on('one', () => cluster.undo('one').rollbacks.begin(ctx, request)));
   expect(await cluster.contentOf('db')).toBe('old');
@@ -136,8 +136,10 @@ it.each(['db', 'copy'])('leaves nothing of a canceled operation that populates %
   await holding;
   await cluster.on('two', ({ operations }) => operations.cancel(ctx, id));
   expect(await cluster.ended({ id })).toMatchObject({ state: 'canceled', remark: '' });
-  expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['old', []]);
-  expect([await cluster.read('copy'), [...cluster.world.backing.keys()]]).toEqual([null, [before?.id]]);
+  expect(await cluster.contentOf('db')).toBe('old');
+  expect(await cluster.snapshotsOf('db')).toEqual([]);
+  expect(await cluster.read('copy')).toBeNull();
+  expect([...cluster.world.backing.keys()]).toEqual([before?.id]);
 });
 
 it('gets the former data back if the incomplete files have filled the pool', async () => {
@@ -150,7 +152,8 @@ it('gets the former data back if the incomplete files have filled the pool', asy
   );
   cluster.halfway = fail;
   expect(await cluster.ended(await cluster.begin('db'))).toMatchObject({ state: 'failed', remark: '' });
-  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['old', ['app']]);
+  expect(await cluster.contentOf('db')).toBe('old');
+  expect(cluster.running()).toEqual(['app']);
   expect(await cluster.snapshotsOf('db')).toEqual([]);
 });
 
@@ -214,12 +217,11 @@ describe.each([
   it.each([...common, own])('finishes after a crash %s', async (point) => {
     const cluster = await PopulatingCluster.start();
     expect(await dieAt(cluster, point)).toMatchObject({ state: 'succeeded' });
-    expect([await cluster.contentOf(volume), cluster.running()]).toEqual(['new', ['app']]);
+    expect(await cluster.contentOf(volume)).toBe('new');
+    expect(cluster.running()).toEqual(['app']);
     expect(await cluster.snapshotsOf(volume)).toHaveLength(volume === 'db' ? 1 : 0);
-    expect([(await cluster.read(volume))?.populating, cluster.hosts.one.leftFiles()]).toEqual([
-      undefined,
-      [],
-    ]);
+    expect((await cluster.read(volume))?.populating).toBeUndefined();
+    expect(cluster.hosts.one.leftFiles()).toEqual([]);
   });
 
   it.each<FailPoint>(['after populating was undone', ...undoing])(
@@ -232,8 +234,10 @@ describe.each([
         error: 'the disk is full',
         remark: '',
       });
-      expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['old', ['app']]);
-      expect([await cluster.read('copy'), await cluster.snapshotsOf('db')]).toEqual([null, []]);
+      expect(await cluster.contentOf('db')).toBe('old');
+      expect(cluster.running()).toEqual(['app']);
+      expect(await cluster.read('copy')).toBeNull();
+      expect(await cluster.snapshotsOf('db')).toEqual([]);
       expect(cluster.hosts.one.leftFiles()).toEqual([]);
     },
   );

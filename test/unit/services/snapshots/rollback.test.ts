@@ -54,7 +54,8 @@ it('keeps the replaced data as a snapshot, to which a second rollback returns', 
   const { state, remark } = await rollBack(cluster, { keepAs: undefined, restart: false });
   const [, kept = ''] = await cluster.snapshotsOf('db');
   expect(kept).toMatch(/^before-rollback-\d{8}-\d{6}$/);
-  expect([state, remark]).toEqual(['succeeded', `the replaced data is kept as db@${kept}`]);
+  expect(state).toBe('succeeded');
+  expect(remark).toBe(`the replaced data is kept as db@${kept}`);
   expect(await contents(cluster)).toEqual(['old', 'new']);
   expect(await cluster.read('db')).toMatchObject({ replicas: [{ generation: 2 }], snapshots: { count: 2 } });
   expect(cluster.events.at(-1)).toMatchObject({ action: 'rollback', actorId: 'db@first' });
@@ -77,7 +78,8 @@ it('refuses a wrong request, and changes nothing', async () => {
     'volume db is in use by app on host one: stop the containers first, or use --restart',
   );
   await expect(begin(cluster)).rejects.toThrow('container app on host one was started with --rm');
-  expect([await cluster.operations(), cluster.actions]).toEqual([before, []]);
+  expect(await cluster.operations()).toEqual(before);
+  expect(cluster.actions).toEqual([]);
 });
 
 it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in their order', async (node) => {
@@ -88,10 +90,8 @@ it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in th
   cluster.engines[node].containers.get('server')!.startedAt = new Date().toISOString();
   expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
   expect(cluster.actions).toEqual(['stop server', 'stop client', 'start client', 'start server']);
-  expect([cluster.running(), await contents(cluster)]).toEqual([
-    ['server', 'client', 'neighbour'],
-    ['old', 'new'],
-  ]);
+  expect(cluster.running()).toEqual(['server', 'client', 'neighbour']);
+  expect(await contents(cluster)).toEqual(['old', 'new']);
   expect(cluster.hosts[node].leftFiles()).toEqual([]);
 });
 
@@ -157,7 +157,8 @@ it.each([
     await cluster.run('two', 'late', 'db', { HostConfig: { AutoRemove: obstacle === 'autoRemove' } });
     endStop();
     expect(await cluster.ended(operation)).toMatchObject({ state });
-    expect([cluster.running(), await cluster.contentOf('db')]).toEqual([['app', 'late'], content]);
+    expect(cluster.running()).toEqual(['app', 'late']);
+    expect(await cluster.contentOf('db')).toEqual(content);
     expect(cluster.actions.includes('stop late')).toBe(obstacle === null);
   },
 );
@@ -181,7 +182,9 @@ it('stops no container and changes no volume if one of them has lost its data', 
   await cluster.run('two', 'app', 'db');
   cluster.world.backing.delete((await cluster.read('files'))!.id);
   const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
-  expect([state, cluster.actions, await cluster.contentOf('db')]).toEqual(['failed', [], 'new']);
+  expect(state).toBe('failed');
+  expect(cluster.actions).toEqual([]);
+  expect(await cluster.contentOf('db')).toBe('new');
   expect(error).toContain("cannot roll back volume files: the volume's data disk.img is missing");
 });
 
@@ -204,8 +207,10 @@ it('starts a container whose stop outlasts a cancellation', async () => {
   await cluster.on('two', ({ operations }) => operations.cancel(ctx, operation.id));
   endStop();
   expect(await cluster.ended(operation)).toMatchObject({ state: 'canceled' });
-  expect([cluster.actions, cluster.running()]).toEqual([['stop app', 'start app'], ['app']]);
-  expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['new', ['first']]);
+  expect(cluster.actions).toEqual(['stop app', 'start app']);
+  expect(cluster.running()).toEqual(['app']);
+  expect(await cluster.contentOf('db')).toBe('new');
+  expect(await cluster.snapshotsOf('db')).toEqual(['first']);
 });
 
 it('starts the containers when the host of the operation is lost and removed', async () => {
@@ -232,7 +237,8 @@ it('reports a container that does not start, and retries only if a volume was th
     return false;
   };
   const { state, error } = await rollBack(cluster);
-  expect([state, await cluster.contentOf('db')]).toEqual(['failed', 'old']);
+  expect(state).toBe('failed');
+  expect(await cluster.contentOf('db')).toBe('old');
   expect(error).toMatch(
     /^the data is rolled back.*db@kept.*container app does not run.*retries.*"docker start broken"$/,
   );
@@ -248,7 +254,8 @@ it('takes the volume from a host that has been unavailable for long', async () =
   cluster.hosts.two.plane.world.devices.clear();
   const request = { volumes: ['db'], subject: 'db', snapshot: 'first', restart: false };
   const operation = await cluster.on('one', () => cluster.undo('one').rollbacks.begin(ctx, request));
-  expect([(await cluster.ended(operation)).error, await cluster.contentOf('db')]).toEqual(['', 'old']);
+  expect((await cluster.ended(operation)).error).toBe('');
+  expect(await cluster.contentOf('db')).toBe('old');
 });
 
 it('keeps the size across a resize, and grows the older file system at its next mount', async () => {
@@ -263,7 +270,8 @@ it('keeps the size across a resize, and grows the older file system at its next 
   await cluster.run('one', 'app', 'db');
   expect(sizes()).toEqual([3, 3]);
   await rollBack(cluster, { snapshot: 'kept', keepAs: 'again' });
-  expect([sizes(), (await cluster.read('db'))?.replicas[0].fileSystemBytes]).toEqual([[3, 3], undefined]);
+  expect(sizes()).toEqual([3, 3]);
+  expect((await cluster.read('db'))?.replicas[0].fileSystemBytes).toBeUndefined();
 });
 
 it('formats a volume again that returns to a time before its first mount', async () => {
@@ -272,10 +280,8 @@ it('formats a volume again that returns to a time before its first mount', async
   await cluster.snapshot('first', 'db');
   await cluster.run('one', 'app', 'db');
   expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
-  expect([
-    cluster.running(),
-    cluster.hosts.one.plane.effects.filter((one) => one.startsWith('mkfs')).length,
-  ]).toEqual([['app'], 2]);
+  expect(cluster.running()).toEqual(['app']);
+  expect(cluster.hosts.one.plane.effects.filter((one) => one.startsWith('mkfs')).length).toBe(2);
 });
 
 it.each([true, false])('claims the space of the new data until the end; canceled: %s', async (isCanceled) => {
@@ -302,8 +308,10 @@ it('changes no volume and stops no container if one volume has no room, and cann
   cluster.hosts.two.plane.world.fullPool = true;
   vi.spyOn(cluster.hosts.two.plane.pool.snapshots, 'exchangeClaim').mockResolvedValue(null);
   const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
-  expect([state, error]).toEqual(['failed', expect.stringContaining('pool default')]);
-  expect([await contents(cluster), cluster.actions]).toEqual([['new', 'new'], []]);
+  expect(state).toBe('failed');
+  expect(error).toEqual(expect.stringContaining('pool default'));
+  expect(await contents(cluster)).toEqual(['new', 'new']);
+  expect(cluster.actions).toEqual([]);
 });
 
 it.each([
@@ -317,7 +325,8 @@ it.each([
     const { snapshots } = cluster.hosts[node].plane.pool;
     vi.spyOn(snapshots, 'rollBack').mockRejectedValueOnce(new AppError('no_space', 'pool default is full'));
     expect(await rollBack(cluster, { volumes: ['db', 'files'] })).toMatchObject({ state });
-    expect([await contents(cluster), cluster.running()]).toEqual([[content, content], ['app']]);
+    expect(await contents(cluster)).toEqual([content, content]);
+    expect(cluster.running()).toEqual(['app']);
   },
 );
 
@@ -388,7 +397,8 @@ it('also exchanges in a pool that shares blocks, if that cannot reserve the spac
   const { snapshotSpace } = cluster.plugin('one').deps;
   vi.spyOn(snapshotSpace, 'reserve').mockRejectedValue(new AppError('no_space', 'the pool is full'));
   expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
-  expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['old', ['kept']]);
+  expect(await cluster.contentOf('db')).toBe('old');
+  expect(await cluster.snapshotsOf('db')).toEqual(['kept']);
 });
 
 it.each([
@@ -415,8 +425,10 @@ it.each([
       return false;
     };
     expect(await rollBack(cluster)).toMatchObject({ state });
-    expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual([content, [snapshot]]);
-    expect([heldAtSwitch, held]).toEqual([state === 'succeeded' ? [1] : [], 0]);
+    expect(await cluster.contentOf('db')).toEqual(content);
+    expect(await cluster.snapshotsOf('db')).toEqual([snapshot]);
+    expect(heldAtSwitch).toEqual(state === 'succeeded' ? [1] : []);
+    expect(held).toBe(0);
   },
 );
 

@@ -168,7 +168,8 @@ it('skips rather than hold writers for seconds, says so, and goes on when it can
   expect(await metrics.text()).toContain('openebs_volume_snapshot_skipped{volume="db"} 1');
   await cluster.stop('app');
   await checkAt(cluster, '2026-03-01T03');
-  expect([await snapshotsOf(cluster), findingsOf(cluster)]).toEqual([['20260301-03'], []]);
+  expect(await snapshotsOf(cluster)).toEqual(['20260301-03']);
+  expect(findingsOf(cluster)).toEqual([]);
 });
 
 it('skips rather than fill a pool, and deletes nothing to make room', async () => {

@@ -55,7 +55,10 @@ function onceBefore(route: string, action: () => Promise<unknown> | undefined): 
 }
 
 function expectNothingLeft(): void {
-  for (const node of NODES) expect([worldOf(node).frozen.size, worldOf(node).captures.size]).toEqual([0, 0]);
+  for (const node of NODES) {
+    expect(worldOf(node).frozen.size).toBe(0);
+    expect(worldOf(node).captures.size).toBe(0);
+  }
 }
 
 /** Collects the steps of snapshots on both hosts, in their order. */
@@ -115,7 +118,8 @@ describe('a snapshot', () => {
     };
     const operation = await take({ volumes: ['db', 'files'], name: 'all' });
     expect(operation).toMatchObject({ state: 'failed', error: 'the pool is full' });
-    expect([await names('db'), await names('files')]).toEqual([[], []]);
+    expect(await names('db')).toEqual([]);
+    expect(await names('files')).toEqual([]);
     expectNothingLeft();
   });
 
@@ -277,7 +281,9 @@ describe('a host that fails', () => {
       });
       const operation = await ended(await begin({ volumes }, survivor), survivor);
       await restarted;
-      expect([node, point, operation.error]).toEqual([node, point, '']);
+      expect(node).toEqual(node);
+      expect(point).toEqual(point);
+      expect(operation.error).toBe('');
       const own = await Promise.all(
         volumes.map(async (volume) => (await list(volume)).filter((one) => one.operation === operation.id)),
       );

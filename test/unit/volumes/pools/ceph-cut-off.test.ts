@@ -119,7 +119,8 @@ it.each<[string, Situation, Situation]>([
 
 it('only reads one object while no volume of the pool stalls', async () => {
   expect(await isCutOff({ stalledIn: 'other', writes: false }, {})).toBe(false);
-  expect([one.programs, two.programs]).toEqual([['rados'], []]);
+  expect(one.programs).toEqual(['rados']);
+  expect(two.programs).toEqual([]);
 });
 
 it('is no standby after a failed write test, until its writes work again', async () => {

@@ -125,10 +125,12 @@ describe('the records of a volume', () => {
     const on = await host('one');
     const id = await insert(on);
     await on.attach(ctx, 'db', 'node-a');
-    expect([on.holder(id), on.isAttachedElsewhere(id, 'node-b')]).toEqual(['node-a', true]);
+    expect(on.holder(id)).toBe('node-a');
+    expect(on.isAttachedElsewhere(id, 'node-b')).toBe(true);
     await state.transact(ctx, { if: [], then: [{ put: keys.attachment(id), value: '{' }] });
     const fresh = await host('fresh');
-    expect([fresh.holder(id), fresh.isAttachedElsewhere(id, 'node-b')]).toEqual([undefined, false]);
+    expect(fresh.holder(id)).toBeUndefined();
+    expect(fresh.isAttachedElsewhere(id, 'node-b')).toBe(false);
   });
 
   it('of a recreated volume survive a deletion that was meant for the earlier volume', async () => {

@@ -71,10 +71,8 @@ async function expectNothingLeft(): Promise<void> {
   for (const name of names) await running[name].call(() => running[name].upkeep.reconcile(ctx));
   const { entries } = await memory.range(ctx, keys.root);
   expect(entries.map(({ key }) => key).filter((key) => !key.startsWith(keys.nodes))).toEqual([]);
-  expect([stored(), names.map((name) => hosts[name].plane.world.targets.size)]).toEqual([
-    [0, 0, 0],
-    [0, 0, 0],
-  ]);
+  expect(stored()).toEqual([0, 0, 0]);
+  expect(names.map((name) => hosts[name].plane.world.targets.size)).toEqual([0, 0, 0]);
 }
 
 describe('a volume for another host', () => {
@@ -224,7 +222,8 @@ describe('a volume that is ready', () => {
     await running.one.call(() => running.one.upkeep.reconcile(ctx));
     expect(stored()).toEqual([0, 0, 1]);
     const { status } = await process.call(() => process.service.get(ctx, 'db'));
-    expect([status.state, status.node]).toEqual(['ready', 'three']);
+    expect(status.state).toBe('ready');
+    expect(status.node).toBe('three');
   });
 });
 

@@ -141,7 +141,10 @@ async function storedKeys(): Promise<string[]> {
 
 function nothingIsLeft(): void {
   const { backing, targets, devices, mounts } = plane.world;
-  expect([backing.size, targets.size, devices.size, mounts.size]).toEqual([0, 0, 0, 0]);
+  expect(backing.size).toBe(0);
+  expect(targets.size).toBe(0);
+  expect(devices.size).toBe(0);
+  expect(mounts.size).toBe(0);
 }
 
 describe('create', () => {
@@ -322,7 +325,8 @@ describe('mount', () => {
     await service.unmount(ctx, 'db', 'b');
     expect(plane.world.mounts.size).toBe(1);
     await service.unmount(ctx, 'db', 'c');
-    expect([plane.world.mounts.size, plane.world.devices.size]).toEqual([0, 0]);
+    expect(plane.world.mounts.size).toBe(0);
+    expect(plane.world.devices.size).toBe(0);
     expect([...plane.world.targets.values()][0]?.admit).toBeNull();
     expect(await storedKeys()).not.toContainEqual(expect.stringContaining('/attachments/'));
   });
@@ -526,7 +530,8 @@ describe('the attachment of a node that is unavailable', () => {
     await one.mount(ctx, 'db', 'a');
     await one.unmount(ctx, 'db', 'a');
     await two.upkeep.reconcile(ctx);
-    expect([away.world.devices.size, away.world.mounts.size]).toEqual([0, 0]);
+    expect(away.world.devices.size).toBe(0);
+    expect(away.world.mounts.size).toBe(0);
     expect(await one.get(ctx, 'db')).toMatchObject({ status: { attachedTo: '' } });
     unavailableMs.clear();
     await two.mount(ctx, 'db', 'again');
@@ -1068,7 +1073,8 @@ describe('the timer that compares mount counts with containers', () => {
     await service.unmount(ctx, 'db', 'a');
     expect(plane.world.mounts.size).toBe(1);
     await service.unmount(ctx, 'db', 'b');
-    expect([plane.world.mounts.size, plane.world.devices.size]).toEqual([0, 0]);
+    expect(plane.world.mounts.size).toBe(0);
+    expect(plane.world.devices.size).toBe(0);
   });
 
   it.each([
@@ -1096,10 +1102,12 @@ describe('the timer that compares mount counts with containers', () => {
     const service = await start();
     users = down;
     await service.upkeep.reconcile(ctx);
-    expect([plane.world.mounts.size, plane.world.devices.size]).toEqual([1, 1]);
+    expect(plane.world.mounts.size).toBe(1);
+    expect(plane.world.devices.size).toBe(1);
     users = [];
     await service.upkeep.reconcile(ctx);
-    expect([plane.world.mounts.size, plane.world.devices.size]).toEqual([0, 0]);
+    expect(plane.world.mounts.size).toBe(0);
+    expect(plane.world.devices.size).toBe(0);
   });
 });
 

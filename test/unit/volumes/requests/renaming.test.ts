@@ -33,11 +33,9 @@ it('keeps the ID, frees the former name, and gives the target a container with t
   const { id } = records.volume('db')!;
   await rename('aside');
   await plugin.upkeep.reconcile(ctx);
-  expect([records.volume('db'), records.volume('aside')?.id, records.target(id)?.volume]).toEqual([
-    null,
-    id,
-    'aside',
-  ]);
+  expect(records.volume('db')).toBeNull();
+  expect(records.volume('aside')?.id).toEqual(id);
+  expect(records.target(id)?.volume).toBe('aside');
   expect(labels).toEqual(['aside']);
 });
 

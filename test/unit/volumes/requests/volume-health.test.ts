@@ -320,11 +320,9 @@ it('writes nothing while the space hardly changes, and seldom while containers k
     await report();
     return (await revisionOf('a')) !== before;
   };
-  expect([await writes(use(200)), await writes(use(200)), await writes(use(201))]).toEqual([
-    true,
-    false,
-    false,
-  ]);
+  expect(await writes(use(200))).toBe(true);
+  expect(await writes(use(200))).toBe(false);
+  expect(await writes(use(201))).toBe(false);
   expect(await writes(use(300, { isBusy: true }))).toBe(false);
   vi.advanceTimersByTime(30_000);
   expect(await writes(use(400, { isBusy: true }))).toBe(true);

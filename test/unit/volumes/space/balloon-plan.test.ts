@@ -67,7 +67,8 @@ describe('the balloon files that limit the free space of the volumes on a disk',
       small,
       { ...small, free: 50 * GIB, growth: 50 * GIB },
     ]);
-    expect([first, second]).toEqual([0, 0]);
+    expect(first).toBe(0);
+    expect(second).toBe(0);
     expect(50 * GIB - large).toBeGreaterThan(0.85 * (on.freeBytes - reserveOf(on) - 2 * GIB));
   });
 

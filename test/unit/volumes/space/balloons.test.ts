@@ -414,7 +414,8 @@ describe('a disk with a trash', () => {
   it('is checked for other programs, even if it has no volumes', async () => {
     trash = [5 * GIB];
     await startWith(-500 * MIB);
-    expect([[...relieved], trash.length]).toEqual([['default'], 1]);
+    expect([...relieved]).toEqual(['default']);
+    expect(trash.length).toBe(1);
   });
 });
 

@@ -73,10 +73,12 @@ it('measures a volume again only after reads or writes', async () => {
   await use.measure(ctx);
   space = { ...space, free: MIB };
   await use.measure(ctx);
-  expect([measured, use.of('db')?.free]).toEqual([1, 900 * MIB]);
+  expect(measured).toBe(1);
+  expect(use.of('db')?.free).toEqual(900 * MIB);
   activity = { ended: '1 2', waiting: 0 };
   await use.measure(ctx);
-  expect([measured, use.of('db')?.free]).toEqual([2, MIB]);
+  expect(measured).toBe(2);
+  expect(use.of('db')?.free).toEqual(MIB);
 });
 
 it('says that the pool is full only while it is', async () => {

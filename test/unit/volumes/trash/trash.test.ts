@@ -128,7 +128,8 @@ async function expectRestored(name: string, id: string): Promise<void> {
   expect(await statusOf(name)).toMatchObject({ id, state: 'ready', error: '' });
   const made = host.plane.effects.filter((one) => [`createReplica ${id}`, `mkfs ${id}`].includes(one));
   expect(made).toHaveLength(2);
-  expect([inTrash().includes(id), listed().includes(id)]).toEqual([false, false]);
+  expect(inTrash().includes(id)).toBe(false);
+  expect(listed().includes(id)).toBe(false);
 }
 
 async function volumeRecords(): Promise<readonly Entry[]> {
@@ -136,7 +137,9 @@ async function volumeRecords(): Promise<readonly Entry[]> {
 }
 
 async function expectNothingLeft(): Promise<void> {
-  expect([inTrash(), world().backing.size, world().targets.size]).toEqual([[], 0, 0]);
+  expect(inTrash()).toEqual([]);
+  expect(world().backing.size).toBe(0);
+  expect(world().targets.size).toBe(0);
   expect(await volumeRecords()).toEqual([]);
 }
 
@@ -153,7 +156,9 @@ async function restoreRecords(backup: readonly Entry[]): Promise<void> {
 describe('a removed volume', () => {
   it('frees its name, and comes back with its data on the command of another host', async () => {
     const id = await deleted('db');
-    expect([home.service.inspectAll(), inTrash(), world().targets.size]).toEqual([[], [id], 0]);
+    expect(home.service.inspectAll()).toEqual([]);
+    expect(inTrash()).toEqual([id]);
+    expect(world().targets.size).toBe(0);
     expect(other.trashService.list()).toMatchObject([{ name: 'db', host: 'home-host', sizeBytes: GIB }]);
     await restore('db', undefined, other);
     await expectRestored('db', id);
@@ -180,7 +185,8 @@ describe('a removed volume', () => {
     await expect(removeNow('db')).rejects.toThrow(`${second}, ${first}`);
     expect(await restore('db')).toMatchObject({ restored: { id: second }, others: [{ id: first }] });
     await removeNow('db', other);
-    expect([inTrash(), world().backing.size]).toEqual([[first], 0]);
+    expect(inTrash()).toEqual([first]);
+    expect(world().backing.size).toBe(0);
     await removeNow(first, other);
     await expectNothingLeft();
     await expect(restore('db')).rejects.toMatchObject({ code: 'not_found' });
@@ -204,7 +210,8 @@ describe('a removed volume', () => {
     await deleted('db');
     const findInTrash = vi.spyOn(host.plane.pool, 'findInTrash');
     await tidy();
-    expect([findInTrash.mock.calls, [...home.trash.pools()]]).toEqual([[], ['default']]);
+    expect(findInTrash.mock.calls).toEqual([]);
+    expect([...home.trash.pools()]).toEqual(['default']);
   });
 
   it('keeps its time if the plugin starts with a clock that is days ahead', async () => {
@@ -225,7 +232,8 @@ describe('a removed volume', () => {
     await create('db');
     await removeNow('db');
     await expect(removeNow('db')).rejects.toThrow(`give its ID (${id})`);
-    expect([inTrash(), listed()]).toEqual([[id], [id]]);
+    expect(inTrash()).toEqual([id]);
+    expect(listed()).toEqual([id]);
   });
 
   it('keeps its time if the clock was behind at its removal', async () => {
@@ -318,7 +326,8 @@ describe('a removed volume', () => {
     const id = await deleted('db');
     await create('new');
     await expect(restore('db')).rejects.toThrow('MAX_VOLUMES');
-    expect([listed(), inTrash()]).toEqual([[id], [id]]);
+    expect(listed()).toEqual([id]);
+    expect(inTrash()).toEqual([id]);
   });
 
   it('keeps its record while the disk of its pool is missing', async () => {
@@ -360,7 +369,8 @@ describe('a removed volume', () => {
     const maintain = vi.spyOn(host.plane.pool, 'maintain');
     await home.call(() => home.upkeep.reconcile(ctx));
     await Promise.all(removals);
-    expect([removals.length, maintain.mock.calls]).toEqual([1, []]);
+    expect(removals.length).toBe(1);
+    expect(maintain.mock.calls).toEqual([]);
     await restore('db');
     expect(home.service.problems()).toEqual({});
   });
@@ -440,9 +450,11 @@ describe('a command that lacks room', () => {
     const [earlier, id] = [await deleted('earlier'), await create('db')];
     vi.spyOn(host.plane.pool, 'trash').mockRejectedValue(full);
     await expect(remove('db')).rejects.toThrow('docker openebs volume rm --now db');
-    expect([inTrash(), [...world().backing.keys()]]).toEqual([[earlier], [id]]);
+    expect(inTrash()).toEqual([earlier]);
+    expect([...world().backing.keys()]).toEqual([id]);
     await removeNow('db');
-    expect([inTrash(), world().backing.size]).toEqual([[earlier], 0]);
+    expect(inTrash()).toEqual([earlier]);
+    expect(world().backing.size).toBe(0);
   });
 
   it('keeps a volume that has reached the trash before the error', async () => {
@@ -503,7 +515,9 @@ describe('a disk that runs short', () => {
     leaveFree(0);
     const awaitRelease = vi.spyOn(host.plane.pool, 'awaitRelease');
     await reclaim(2 * GIB);
-    expect([inTrash(), listed(), awaitRelease.mock.calls.length]).toEqual([ids.slice(2), ids.slice(2), 1]);
+    expect(inTrash()).toEqual(ids.slice(2));
+    expect(listed()).toEqual(ids.slice(2));
+    expect(awaitRelease.mock.calls.length).toBe(1);
   });
 
   it('spares small volumes if a later one must go anyway', async () => {
@@ -559,7 +573,8 @@ describe('a disk that runs short', () => {
     vi.spyOn(host.plane.pool, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
     leaveFree(0);
     await reclaim(GIB);
-    expect([inTrash(), listed()]).toEqual([[stuck], [stuck]]);
+    expect(inTrash()).toEqual([stuck]);
+    expect(listed()).toEqual([stuck]);
   });
 
   it('purges without etcd, and corrects the records later', async () => {
@@ -680,7 +695,8 @@ describe('a purge before its time', () => {
     listen();
     await home.call(() => home.trash.tidy({ ...ctx, log }));
     await expectNothingLeft();
-    expect([events, notices]).toEqual([[], []]);
+    expect(events).toEqual([]);
+    expect(notices).toEqual([]);
     expect(info.mock.calls.map(([fields]) => fields)).toEqual(
       expect.arrayContaining([
         expect.objectContaining({ volume: 'asked', why: 'a user has asked for it' }),
@@ -740,7 +756,8 @@ describe('two commands at once', () => {
   it('remove a volume once', async () => {
     const id = await create('db');
     await Promise.all([remove('db'), remove('db', other)]);
-    expect([inTrash(), listed()]).toEqual([[id], [id]]);
+    expect(inTrash()).toEqual([id]);
+    expect(listed()).toEqual([id]);
   });
 
   it('a purge spares a volume whose restore its host has not heard of', async () => {

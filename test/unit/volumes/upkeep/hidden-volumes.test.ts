@@ -38,5 +38,6 @@ it('reports a volume as long as a local volume of Docker has its name', async ()
 
   local = ['other'];
   await hidden.find(ctx);
-  expect([hidden.of('my.db'), hidden.summary()]).toEqual([null, null]);
+  expect(hidden.of('my.db')).toBeNull();
+  expect(hidden.summary()).toBeNull();
 });

@@ -58,7 +58,8 @@ async function startWithoutState(): Promise<void> {
 }
 
 it('a volume is free for other hosts after the last unmount, and its target serves again', async () => {
-  expect([await recorded(), host.plane.world.devices.size]).toEqual([null, 0]);
+  expect(await recorded()).toBeNull();
+  expect(host.plane.world.devices.size).toBe(0);
   expect(host.plane.world.targets.get(id)?.isDirect).toBe(true);
   await reconcile();
   expect(host.plane.world.targets.get(id)).toMatchObject({ isDirect: false, admit: null });
@@ -67,13 +68,16 @@ it('a volume is free for other hosts after the last unmount, and its target serv
 it('a volume is mounted after a boot without etcd, and its attachment is recorded later', async () => {
   await startWithoutState();
   await mount();
-  expect([host.plane.world.mounts.size, await accessNow(), await recorded()]).toEqual([1, 'direct', null]);
+  expect(host.plane.world.mounts.size).toBe(1);
+  expect(await accessNow()).toBe('direct');
+  expect(await recorded()).toBeNull();
   host.stateAway = false;
   await eventually(async () => {
     await reconcile();
     expect(await recorded()).toMatchObject({ node: 'node-a' });
   });
-  expect([host.plane.world.mounts.size, await accessNow()]).toEqual([1, 'direct']);
+  expect(host.plane.world.mounts.size).toBe(1);
+  expect(await accessNow()).toBe('direct');
 });
 
 it('a volume stays attached to the host that has it mounted, even if another host claimed it', async () => {
@@ -88,7 +92,8 @@ it('a volume stays attached to the host that has it mounted, even if another hos
     expect(attachment?.node).toBe('node-a');
     expect(attachment?.epoch).toBeGreaterThan(epoch);
   });
-  expect([host.plane.world.mounts.size, host.plane.world.devices.size]).toEqual([1, 1]);
+  expect(host.plane.world.mounts.size).toBe(1);
+  expect(host.plane.world.devices.size).toBe(1);
   expect((await process.service.get(ctx, 'db')).status.mountsHere).toBe(1);
 });
 

@@ -66,9 +66,11 @@ describe('mount counts', () => {
     const counts = await loadMountCounts(file, 'boot-1', log);
     expect(counts.originOf('v')).toBe('earlier process');
     await counts.add('v', 'a');
-    expect([counts.originOf('v'), counts.total('v')]).toEqual(['this process', 2]);
+    expect(counts.originOf('v')).toBe('this process');
+    expect(counts.total('v')).toBe(2);
     await counts.drop('v', 'a');
-    expect([counts.originOf('v'), counts.total('v')]).toEqual(['earlier process', 1]);
+    expect(counts.originOf('v')).toBe('earlier process');
+    expect(counts.total('v')).toBe(1);
   });
 
   it('forget mounts of an earlier process once the containers have mounts of this one', async () => {
@@ -88,16 +90,19 @@ describe('mount counts', () => {
     });
     await counts.drop('v', 'a');
     expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ volumes: { v: { '': 1 } } });
-    expect([counts.total('v'), counts.originOf('v')]).toEqual([1, 'earlier process']);
+    expect(counts.total('v')).toBe(1);
+    expect(counts.originOf('v')).toBe('earlier process');
     expect(await counts.drop('v', 'b')).toBe(true);
-    expect([counts.total('v'), counts.volumes()]).toEqual([0, []]);
+    expect(counts.total('v')).toBe(0);
+    expect(counts.volumes()).toEqual([]);
   });
 
   it('count containers without a mount id, and remove one for each unmount with an unknown id', async () => {
     const counts = await loadMountCounts(file, 'boot-1', log);
     await counts.add('v', 'a');
     counts.adopt('v', 3);
-    expect([counts.total('v'), counts.volumes()]).toEqual([3, ['v']]);
+    expect(counts.total('v')).toBe(3);
+    expect(counts.volumes()).toEqual(['v']);
     expect(await counts.drop('v', 'unknown')).toBe(true);
     await counts.drop('v', 'a');
     expect(counts.total('v')).toBe(1);
@@ -108,7 +113,8 @@ describe('mount counts', () => {
     counts.adopt('v', 1);
     expect(counts.total('v')).toBe(1);
     await counts.clear('v');
-    expect([counts.total('v'), counts.volumes()]).toEqual([0, []]);
+    expect(counts.total('v')).toBe(0);
+    expect(counts.volumes()).toEqual([]);
     expect((await loadMountCounts(file, 'boot-1', log)).total('v')).toBe(0);
   });
 

@@ -153,7 +153,8 @@ describe('a container whose start has failed', () => {
     engine.create('once', { volumes: ['db'], error, policy: 'no' });
     engine.create('foreign', { volumes: ['nfs'], error });
     await pass();
-    expect([starts(), reported()]).toEqual([[], []]);
+    expect(starts()).toEqual([]);
+    expect(reported()).toEqual([]);
   });
 
   it('stays down after "docker update --restart no"', async () => {
@@ -162,7 +163,8 @@ describe('a container whose start has failed', () => {
     engine.get('app').policy = 'no';
     broken.clear();
     await pass();
-    expect([engine.get('app').status, reported()]).toEqual(['exited', []]);
+    expect(engine.get('app').status).toBe('exited');
+    expect(reported()).toEqual([]);
   });
 
   it('stays down after a stop that Docker reports, also after a restart of the plugin', async () => {
@@ -173,7 +175,8 @@ describe('a container whose start has failed', () => {
     await pass();
     await startPlugin();
     await pass();
-    expect([starts(), reported()]).toEqual([[], []]);
+    expect(starts()).toEqual([]);
+    expect(reported()).toEqual([]);
   });
 
   it('waits again if the user starts it after that stop, and the start fails with the same error', async () => {
@@ -199,7 +202,8 @@ describe('a container whose start has failed', () => {
     engine.containers.delete('other');
     broken.clear();
     await pass();
-    expect([starts(), reported()]).toEqual([[], []]);
+    expect(starts()).toEqual([]);
+    expect(reported()).toEqual([]);
   });
 
   it.each([
@@ -395,7 +399,8 @@ describe('after its volume was replaced by a new one of the same name, a contain
       await pass();
       await plugin.service.create(ctx, 'db', {});
       await pass(600_000);
-      expect([starts(), reported()]).toEqual([[], heldBack]);
+      expect(starts()).toEqual([]);
+      expect(reported()).toEqual(heldBack);
     },
   );
 
@@ -405,7 +410,8 @@ describe('after its volume was replaced by a new one of the same name, a contain
     await plugin.service.create(ctx, 'db', {});
     await startPlugin();
     await pass();
-    expect([starts(), reported()]).toEqual([[], heldBack]);
+    expect(starts()).toEqual([]);
+    expect(reported()).toEqual(heldBack);
   });
 
   it('stays down if its start has failed while there was no such volume', async () => {
@@ -415,7 +421,8 @@ describe('after its volume was replaced by a new one of the same name, a contain
     await pass();
     await plugin.service.create(ctx, 'db', {});
     await pass(600_000);
-    expect([starts(), reported()]).toEqual([[], heldBack]);
+    expect(starts()).toEqual([]);
+    expect(reported()).toEqual(heldBack);
   });
 
   it('waits for the new volume if the user has tried to start it with that', async () => {
@@ -456,7 +463,8 @@ describe('a container whose start was canceled', () => {
     engine.get('app').error = CANCELED;
     engine.create('new', { volumes: ['db'], error: CANCELED });
     await pass();
-    expect([starts(), reported()]).toEqual([['start app'], []]);
+    expect(starts()).toEqual(['start app']);
+    expect(reported()).toEqual([]);
   });
 
   it('stays down if another host has used its volume meanwhile', async () => {

@@ -29,7 +29,9 @@ async function passedAfter(ms: number): Promise<string> {
 
 it('lets the first retry pass at once, the others in turn, and all when etcd is back', async () => {
   for (const name of 'abcde') wait(name);
-  expect([await passedAfter(0), await passedAfter(150), await passedAfter(150)]).toEqual(['a', 'ab', 'abc']);
+  expect(await passedAfter(0)).toBe('a');
+  expect(await passedAfter(150)).toBe('ab');
+  expect(await passedAfter(150)).toBe('abc');
   queue.passAll();
   expect(await passedAfter(0)).toBe('abcde');
   wait('f');
@@ -44,7 +46,8 @@ it('ends a wait with its budget, and lets the next one pass instead', async () =
   wait('d');
   expect(await passedAfter(50)).toBe('ac');
   caller.abort();
-  expect([await passedAfter(0), await passedAfter(100)]).toEqual(['acb', 'acbd']);
+  expect(await passedAfter(0)).toBe('acb');
+  expect(await passedAfter(100)).toBe('acbd');
 });
 
 it('paces the readers of a client together, and frees all of them with the first answer', async () => {

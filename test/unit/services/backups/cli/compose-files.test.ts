@@ -57,7 +57,8 @@ it('changes nothing if a file differs, unless the user says what to do', async (
   await expect(restore(project)).rejects.toThrow(`has another version of ${at('shop/compose.yaml')}`);
   expect(everything()).toEqual(['shop', 'shop/compose.yaml']);
   await restore(project, { files: 'keep' });
-  expect([read('shop/compose.yaml'), read('shop/.env')]).toEqual(['newer', 'saved']);
+  expect(read('shop/compose.yaml')).toBe('newer');
+  expect(read('shop/.env')).toBe('saved');
   await restore(project, { files: 'replace' });
   const kept = everything().filter((name) => name.includes('.before-restore-'));
   expect([read('shop/compose.yaml'), ...kept.map(read)]).toEqual(['saved', 'newer']);
@@ -80,7 +81,8 @@ it('writes through no link', async () => {
     await expect(restore(shop(['compose.yaml', name]), { files: 'replace' })).rejects.toThrow(
       'through no symbolic link',
     );
-  expect([fs.readdirSync(at('victim')), read('victim/file')]).toEqual([['file'], 'mine']);
+  expect(fs.readdirSync(at('victim'))).toEqual(['file']);
+  expect(read('victim/file')).toBe('mine');
 });
 
 it('keeps files from outside of the directory, and from hidden directories, in a folder of their own', async () => {

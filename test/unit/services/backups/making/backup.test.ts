@@ -85,7 +85,9 @@ it('backs up a volume in use with its options and labels, and stops nothing', as
     schedules: {},
     notifications: [],
   });
-  expect([cluster.contents(), cluster.actions, cluster.reported]).toEqual([['db: first'], [], ['ok db']]);
+  expect(cluster.contents()).toEqual(['db: first']);
+  expect(cluster.actions).toEqual([]);
+  expect(cluster.reported).toEqual(['ok db']);
   await expectNothingLeft(cluster);
 });
 
@@ -99,7 +101,8 @@ it('leaves the volume to others during the upload, and a repeated request follow
   expect((await cluster.begin('db')).id).toBe(begun.id);
   uploads.goOn();
   expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded' });
-  expect([cluster.contents(), await cluster.snapshotsOf('db')]).toEqual([['db: first'], ['meanwhile']]);
+  expect(cluster.contents()).toEqual(['db: first']);
+  expect(await cluster.snapshotsOf('db')).toEqual(['meanwhile']);
 });
 
 it('leaves nothing after a cancellation, and does not report it as a failure', async () => {
@@ -109,7 +112,8 @@ it('leaves nothing after a cancellation, and does not report it as a failure', a
   await uploads.reached;
   await cluster.on('two', ({ operations }) => operations.cancel(ctx, begun.id));
   expect(await cluster.ended(begun)).toMatchObject({ state: 'canceled' });
-  expect([cluster.contents(), cluster.reported]).toEqual([[], []]);
+  expect(cluster.contents()).toEqual([]);
+  expect(cluster.reported).toEqual([]);
   await expectNothingLeft(cluster);
 });
 
@@ -119,10 +123,8 @@ it('reports a repository that fails, and does not try again', async () => {
     throw new RepositoryError('full', 'repository main is full');
   };
   await expect(cluster.backUp('db')).rejects.toThrow('repository main is full');
-  expect([cluster.restic.calls, cluster.reported]).toEqual([
-    ['backup'],
-    ['failed db: repository main is full'],
-  ]);
+  expect(cluster.restic.calls).toEqual(['backup']);
+  expect(cluster.reported).toEqual(['failed db: repository main is full']);
   await expectNothingLeft(cluster);
 });
 
@@ -145,9 +147,8 @@ it('rejects a mistyped repository in the options of a new volume, of a clone and
   await expect(cluster.create('one', 'logs', '', typo)).rejects.toThrow(text);
   await expect(cluster.create('one', 'logs', '', { ...typo, from: 'db' })).rejects.toThrow(text);
   await expect(updateVolume(ctx, cluster.plugin('one').deps, 'db', typo)).rejects.toThrow(text);
-  expect([await cluster.read('logs'), backupFields.of((await cluster.read('db'))!).backupRepository]).toEqual(
-    [null, ''],
-  );
+  expect(await cluster.read('logs')).toBeNull();
+  expect(backupFields.of((await cluster.read('db'))!).backupRepository).toBe('');
 });
 
 /** Lets the first upload save its backup, and then lose its answer. */
@@ -208,7 +209,8 @@ it('does not start a container again whose label says so', async () => {
 it('fails if the dump fails, and saves the volume first if the command after it fails', async () => {
   const cluster = await start({ ...STOP_AND_DUMP, [`${OFFEN}archive-pre`]: 'false' });
   await expect(cluster.backUp('db')).rejects.toThrow('archive-pre of container app has failed (exit code 1)');
-  expect([cluster.actions, cluster.contents()]).toEqual([['false in app as postgres', 'tidy in app'], []]);
+  expect(cluster.actions).toEqual(['false in app as postgres', 'tidy in app']);
+  expect(cluster.contents()).toEqual([]);
   await expectNothingLeft(cluster);
   cluster.labels.set('app', { [`${OFFEN}archive-post`]: 'false' });
   await expect(cluster.backUp('db')).rejects.toThrow(/are saved, but .*archive-post of container app/);
@@ -229,7 +231,8 @@ it('saves the volume and then fails if labels cannot count because the image is 
   await cluster.backUp('db');
   cluster.labels.set('app', STOP_AND_DUMP);
   await expect(cluster.backUp('db')).rejects.toThrow(/are saved, but .* app .*recreate the container/);
-  expect([cluster.contents(), cluster.actions]).toEqual([['db: first', 'db: first'], []]);
+  expect(cluster.contents()).toEqual(['db: first', 'db: first']);
+  expect(cluster.actions).toEqual([]);
   expect(cluster.reported).toEqual(['ok db', expect.stringContaining('failed db')]);
 });
 
@@ -351,7 +354,8 @@ it.each<FailPoint>([
   const begun = await cluster.begin('db');
   await cluster.restart('one');
   expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded', error: '' });
-  expect([cluster.contents().at(-1), cluster.actions.at(-1)]).toEqual(['db: first', 'tidy in app']);
+  expect(cluster.contents().at(-1)).toBe('db: first');
+  expect(cluster.actions.at(-1)).toBe('tidy in app');
   expect(cluster.reported).toEqual(['ok db']);
   await expectNothingLeft(cluster);
 });

@@ -131,7 +131,8 @@ describe('a sharp drop', () => {
   it('is reported until the user releases it, and a later one counts again', () => {
     const dropped = (all: readonly Backup[], releasedUpTo: number) =>
       dropsOf(all, scheduled('db', 'daily:1', releasedUpTo)).map(({ before }) => before.id);
-    expect([dropped(emptied, 2), dropped(emptied, 3)]).toEqual([['db2'], []]);
+    expect(dropped(emptied, 2)).toEqual(['db2']);
+    expect(dropped(emptied, 3)).toEqual([]);
     expect(staying(emptied, scheduled('db', 'daily:1', 3))).toBe('db5');
     expect(dropped([...emptied, db(6), db(7, EMPTY)], 3)).toEqual(['db6']);
   });

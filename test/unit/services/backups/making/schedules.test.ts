@@ -80,7 +80,8 @@ it('reads neither the repository nor shared state while nothing is due, also aft
   cluster.restic.calls.length = 0;
   const list = vi.spyOn(cluster.plugin('one').operations, 'running');
   await checkOn(cluster, '2026-03-01');
-  expect([cluster.restic.calls, list.mock.calls]).toEqual([[], []]);
+  expect(cluster.restic.calls).toEqual([]);
+  expect(list.mock.calls).toEqual([]);
 });
 
 it('repeats a backup that was saved without its dump, and keeps only the good one', async () => {
@@ -277,7 +278,8 @@ it('stops no container for a repository that does not answer', async () => {
     throw new RepositoryError('unreachable', 'no answer');
   };
   await checkOn(cluster, '2026-03-01', '2026-03-01');
-  expect([cluster.actions, cluster.reported]).toEqual([[], ['failed db: no answer']]);
+  expect(cluster.actions).toEqual([]);
+  expect(cluster.reported).toEqual(['failed db: no answer']);
 });
 
 it('fails with the remedy if a copy would hold the writers for too long', async () => {
@@ -375,7 +377,8 @@ it('keeps and reports the backup from before a volume has shrunk, until the user
   expect(cluster.restic.stored).toEqual([refilled]);
   await release(true);
   await checkOn(cluster, '2026-03-05');
-  expect([daysOf(cluster), await problemsOf(cluster)]).toEqual([['2026-03-05'], []]);
+  expect(daysOf(cluster)).toEqual(['2026-03-05']);
+  expect(await problemsOf(cluster)).toEqual([]);
 });
 
 it('announces each drop, and keeps the record of a volume small', async () => {
@@ -388,7 +391,8 @@ it('announces each drop, and keeps the record of a volume small', async () => {
   }
   const drops = backupFields.of((await cluster.read('db'))!).backups?.drops;
   expect(drops?.map(({ after }) => after.sequence)).toEqual([2, 4, 6, 8, 12]);
-  expect([cluster.restic.stored.length, cluster.alarms.length]).toEqual([12, 6]);
+  expect(cluster.restic.stored.length).toBe(12);
+  expect(cluster.alarms.length).toBe(6);
 });
 
 function runRepair(cluster: BackupCluster, removeDamaged: boolean, force = false) {
@@ -412,7 +416,8 @@ it('removes the damaged last backup of a volume only by force, also if a namesak
   cluster.restic.stored[0] = { ...first, backup: { ...first.backup, lineage: 'former' } };
   cluster.restic.damaged.add(first.backup.id);
   const { exitCode, notes } = await runRepair(cluster, true);
-  expect([exitCode, daysOf(cluster)]).toEqual([1, ['lost', 'namesake']]);
+  expect(exitCode).toBe(1);
+  expect(daysOf(cluster)).toEqual(['lost', 'namesake']);
   expect(notes?.join()).not.toContain('--remove-damaged');
   await runRepair(cluster, true, true);
   expect(daysOf(cluster)).toEqual(['namesake']);
@@ -427,18 +432,21 @@ it('reports a damaged repository, and removes nothing until the advice of the re
   };
   await checkOn(cluster, '2026-03-02');
   cluster.restic.before = () => undefined;
-  expect([daysOf(cluster), cluster.restic.isLocked]).toEqual([['2026-03-01', '2026-03-02'], true]);
+  expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
+  expect(cluster.restic.isLocked).toBe(true);
   expect(await problemsOf(cluster)).toEqual(['damaged: repository main is damaged']);
   expect(cluster.alarms).toEqual([expect.stringContaining('repository main is damaged')]);
   const first = await repair(false);
-  expect([first.exitCode, first.notes?.join()]).toEqual([1, expect.stringContaining('backup create db')]);
+  expect(first.exitCode).toBe(1);
+  expect(first.notes?.join()).toEqual(expect.stringContaining('backup create db'));
   expect(first.notes?.join()).not.toContain('--remove-damaged');
   await cluster.write('db', 'manual');
   await cluster.backUp('db');
   expect((await repair(false)).notes?.at(-1)).toContain('--remove-damaged');
   expect(daysOf(cluster)).toHaveLength(3);
   await repair(true);
-  expect([daysOf(cluster), await problemsOf(cluster)]).toEqual([['2026-03-01', 'manual'], []]);
+  expect(daysOf(cluster)).toEqual(['2026-03-01', 'manual']);
+  expect(await problemsOf(cluster)).toEqual([]);
 });
 
 it('removes nothing if the check cannot run, or while a verification has failed', async () => {
@@ -447,7 +455,8 @@ it('removes nothing if the check cannot run, or while a verification has failed'
     if (method === 'check') throw new RepositoryError('unreachable', 'no answer');
   };
   await checkOn(cluster, '2026-03-01', '2026-03-02');
-  expect([cluster.retentions, cluster.alarms]).toEqual([['no answer', 'no answer'], []]);
+  expect(cluster.retentions).toEqual(['no answer', 'no answer']);
+  expect(cluster.alarms).toEqual([]);
   cluster.restic.before = () => undefined;
   const verifyFailure = { at: '2026-03-02T02:00:00Z', reason: 'it is damaged' };
   const volume = (await cluster.read('db'))!;

@@ -140,7 +140,8 @@ describe('a project', () => {
 
   it('says if its volumes are of different times', () => {
     const { hours, notes } = choose([...all, backup('db', 8, { project: 'shop' })], { project: 'shop' });
-    expect([hours, notes]).toEqual([[8, 5, 6], [expect.stringContaining('not backed up together')]]);
+    expect(hours).toEqual([8, 5, 6]);
+    expect(notes).toEqual([expect.stringContaining('not backed up together')]);
   });
 
   it('leaves a volume alone that another project has now', () => {

@@ -143,7 +143,8 @@ describe('a volume that is missing', () => {
     const cluster = await start({ options }, { lineage: '../no id' });
     await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
     const { notes, exitCode } = await cluster.restore('db');
-    expect([notes?.length, exitCode]).toEqual([5, 0]);
+    expect(notes?.length).toBe(5);
+    expect(exitCode).toBe(0);
     const volume = await cluster.read('db');
     expect(volume).toMatchObject({
       backupRepository: 'main',
@@ -172,14 +173,16 @@ describe('a volume that is missing', () => {
       if (method === 'restore' && downloads(cluster) === 1) throw new RepositoryError('damaged', 'no pack');
     };
     expect((await cluster.restore('db')).exitCode).toBe(0);
-    expect([await cluster.contentOf('db'), cluster.emptied.length]).toEqual(['saved', 2]);
+    expect(await cluster.contentOf('db')).toBe('saved');
+    expect(cluster.emptied.length).toBe(2);
   });
 
   it('is removed again if the repository is damaged', async () => {
     const cluster = await start();
     cluster.failDownloads(new RepositoryError('damaged', 'a pack is missing'));
     const { notes, exitCode } = await cluster.restore('db');
-    expect([notes, exitCode]).toEqual([['the restore of db has failed: a pack is missing'], 1]);
+    expect(notes).toEqual(['the restore of db has failed: a pack is missing']);
+    expect(exitCode).toBe(1);
     expect(await cluster.read('db')).toBeNull();
   });
 });
@@ -198,7 +201,8 @@ describe('a volume that exists', () => {
     const { notes } = await cluster.restore('db --restart');
     const [kept = ''] = await cluster.snapshotsOf('db');
     expect(notes).toEqual([`the replaced data is kept as db@${kept}`]);
-    expect([await cluster.contentOf('db'), cluster.actions]).toEqual(['saved', ['stop app', 'start app']]);
+    expect(await cluster.contentOf('db')).toBe('saved');
+    expect(cluster.actions).toEqual(['stop app', 'start app']);
     expect(await cluster.read('db')).toMatchObject({ lineage: LINEAGE });
   });
 
@@ -206,16 +210,15 @@ describe('a volume that exists', () => {
     const cluster = await startWithVolume();
     cluster.failDownloads(new RepositoryError('unreachable', 'no answer'));
     expect((await cluster.restore('db')).exitCode).toBe(1);
-    expect([await cluster.contentOf('db'), backupFields.of((await cluster.read('db'))!).lineage]).toEqual([
-      'newer',
-      undefined,
-    ]);
+    expect(await cluster.contentOf('db')).toBe('newer');
+    expect(backupFields.of((await cluster.read('db'))!).lineage).toBeUndefined();
   });
 
   it('is not emptied for some files, and keeps its series', async () => {
     const cluster = await startWithVolume();
     await cluster.restore('db --path ../../file');
-    expect([await cluster.contentOf('db'), cluster.emptied]).toEqual(['saved', []]);
+    expect(await cluster.contentOf('db')).toBe('saved');
+    expect(cluster.emptied).toEqual([]);
     expect(backupFields.of((await cluster.read('db'))!).lineage).toBeUndefined();
   });
 
@@ -292,7 +295,8 @@ describe('a volume that exists', () => {
     const cluster = await startWithVolume();
     cluster.hosts.two.atPoint = (reached) => reached === point;
     const [{ exitCode }] = await Promise.all([cluster.restore('db'), cluster.restart('two')]);
-    expect([exitCode, await cluster.contentOf('db')]).toEqual([0, 'saved']);
+    expect(exitCode).toBe(0);
+    expect(await cluster.contentOf('db')).toBe('saved');
     expect(await cluster.snapshotsOf('db')).toHaveLength(1);
   });
 });
@@ -317,7 +321,8 @@ describe('a pool with room for 1 GiB', () => {
     expect((await cluster.restore('db --as copy')).notes).toEqual([
       expect.stringMatching(/The trash has 8 ?GiB on that disk: .*volume rm --now ID/),
     ]);
-    expect([downloads(cluster), world.trash.size]).toEqual([0, 1]);
+    expect(downloads(cluster)).toBe(0);
+    expect(world.trash.size).toBe(1);
   });
 
   it.each(['--restart', '--as copy'])('gets no download that cannot fit, with %s', async (words) => {
@@ -325,7 +330,9 @@ describe('a pool with room for 1 GiB', () => {
     expect((await cluster.restore(`db ${words}`)).notes).toEqual([
       expect.stringContaining('but pool default has room for'),
     ]);
-    expect([downloads(cluster), cluster.actions, await cluster.read('copy')]).toEqual([0, [], null]);
+    expect(downloads(cluster)).toBe(0);
+    expect(cluster.actions).toEqual([]);
+    expect(await cluster.read('copy')).toBeNull();
   });
 
   it('takes files that are mostly holes', async () => {
@@ -392,9 +399,11 @@ describe('a project', () => {
     expect((await cluster.restore('--all --dry-run')).text).toMatch(
       /new volume uploads\nwould write .*compose.yaml/,
     );
-    expect([await cluster.operations(), fs.existsSync(file)]).toEqual([[], false]);
+    expect(await cluster.operations()).toEqual([]);
+    expect(fs.existsSync(file)).toBe(false);
     const { text, notes } = await cluster.restore('--all --yes');
-    expect([text, fs.readFileSync(file, 'utf8')]).toEqual(['db\nuploads\n', 'saved']);
+    expect(text).toBe('db\nuploads\n');
+    expect(fs.readFileSync(file, 'utf8')).toBe('saved');
     expect(notes).toEqual([
       'the image app may be newer than the data now. At the backup, it was app@sha256:1',
       expect.stringMatching(/would create them empty: cache$/),
@@ -415,7 +424,8 @@ describe('a project', () => {
       expect(cluster.printed.at(-1)).toMatch(new RegExp(`^${file} +create +\\d+:\\d+ 0755 `, 'm'));
       for (const answer of ['', 'n', 'yesterday'])
         await expect(cluster.restore(words, answer)).rejects.toThrow('nothing was restored');
-      expect([await cluster.operations(), fs.existsSync(dirname(file))]).toEqual([[], false]);
+      expect(await cluster.operations()).toEqual([]);
+      expect(fs.existsSync(dirname(file))).toBe(false);
       expect(await cluster.restore(words, 'y')).toMatchObject({ text: 'db\nuploads\n', exitCode: 0 });
       expect(fs.readFileSync(file, 'utf8')).toBe('saved');
     },
@@ -425,7 +435,8 @@ describe('a project', () => {
     const [cluster, file] = await startWithShop();
     const place = temporaryDirectory();
     await cluster.restore(`--all --files-in ${place}`);
-    expect([fs.readdirSync(join(place, 'shop')), fs.existsSync(file)]).toEqual([['compose.yaml'], false]);
+    expect(fs.readdirSync(join(place, 'shop'))).toEqual(['compose.yaml']);
+    expect(fs.existsSync(file)).toBe(false);
   });
 
   it('prints no line that a backup has made up', async () => {
@@ -462,7 +473,9 @@ describe('a project', () => {
     const [cluster] = await startWithShop();
     await cluster.create('one', 'db', 'empty');
     const { text, notes, exitCode } = await cluster.restore('--all --yes');
-    expect([text, exitCode, await cluster.contentOf('db')]).toEqual(['uploads\n', 1, 'empty']);
+    expect(text).toBe('uploads\n');
+    expect(exitCode).toBe(1);
+    expect(await cluster.contentOf('db')).toBe('empty');
     expect(notes?.at(-1)).toContain('volume db is not restored');
     expect(notes?.join()).not.toContain('to start project');
   });
@@ -474,7 +487,8 @@ describe('a project', () => {
         throw new RepositoryError('unreachable', 'no answer');
     };
     const { notes, exitCode } = await cluster.restore('--project shop --yes');
-    expect([exitCode, notes?.at(-1)]).toEqual([1, expect.stringContaining('do not start project shop yet')]);
+    expect(exitCode).toBe(1);
+    expect(notes?.at(-1)).toEqual(expect.stringContaining('do not start project shop yet'));
   });
 
   it('changes no volume while a container runs, or while a file differs', async () => {
@@ -489,6 +503,7 @@ describe('a project', () => {
     expect(await cluster.contentOf('db')).toBe('newer');
     await expect(cluster.restore('--project shop --files replace')).rejects.toThrow('add --yes');
     await cluster.restore('--project shop --files replace --yes');
-    expect([await cluster.contentOf('db'), fs.readFileSync(file, 'utf8')]).toEqual(['saved', 'saved']);
+    expect(await cluster.contentOf('db')).toBe('saved');
+    expect(fs.readFileSync(file, 'utf8')).toBe('saved');
   });
 });

@@ -55,7 +55,8 @@ it.each([
 
 it('expects the first backup soon after a schedule begins, and none without one', async () => {
   const cluster = await WatchCluster.withVolume();
-  expect([await findingsAt(cluster, '10T00:00'), await metricsOf(cluster)]).toEqual([[], []]);
+  expect(await findingsAt(cluster, '10T00:00')).toEqual([]);
+  expect(await metricsOf(cluster)).toEqual([]);
   await cluster.update({ backup: 'daily:7' });
   expect(await findingsAt(cluster, '10T06:00')).toEqual([]);
   expect(await findingsAt(cluster, '10T06:01')).toEqual([
@@ -131,7 +132,8 @@ it('reports old backups that stay from the second failure in a row, until a remo
   expect(await findingsAfter('locked')).toEqual([
     expect.stringMatching(/^volume db: the removal of its old backups has failed 2 times, .*: locked$/),
   ]);
-  expect([await findingsAfter(null), await findingsAfter('locked')]).toEqual([[], []]);
+  expect(await findingsAfter(null)).toEqual([]);
+  expect(await findingsAfter('locked')).toEqual([]);
 });
 
 it('counts a restored backup as the last one unless there is a newer one, and gives a clone none', async () => {

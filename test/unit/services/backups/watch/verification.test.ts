@@ -22,7 +22,10 @@ async function start(options: Record<string, string> = {}): Promise<WatchCluster
 
 async function expectNothingLeft(cluster: WatchCluster): Promise<void> {
   const { backing, mounts, trash } = cluster.world;
-  expect([await cluster.volumeNames(), backing.size, trash.size, mounts.size]).toEqual([['db'], 1, 0, 0]);
+  expect(await cluster.volumeNames()).toEqual(['db']);
+  expect(backing.size).toBe(1);
+  expect(trash.size).toBe(0);
+  expect(mounts.size).toBe(0);
 }
 
 /** Resolves when the next restore has begun. That restore ends only when it is aborted. */
@@ -41,7 +44,9 @@ it('restores the last backup with a comparison, and records that', async () => {
   const { id } = await cluster.backUp('db', 'newer');
   const restore = vi.spyOn(cluster.restic, 'restore');
   const { state, node, remark } = await cluster.verify();
-  expect([state, node, remark]).toEqual(['succeeded', 'one', expect.stringContaining(id.slice(0, 8))]);
+  expect(state).toBe('succeeded');
+  expect(node).toBe('one');
+  expect(remark).toEqual(expect.stringContaining(id.slice(0, 8)));
   expect(restore.mock.calls.map(([, , request]) => request)).toMatchObject([{ id, verifies: true }]);
   expect(backupFields.of((await cluster.read('db'))!).backups?.verifiedAt).toBeDefined();
   expect(cluster.events.at(-1)).toMatchObject({ type: 'backup', action: 'verify', actorId: 'db' });
@@ -225,7 +230,8 @@ describe('the schedule', () => {
 
   it('waits for the first backup, and fails visibly without a repository', async () => {
     const cluster = await WatchCluster.withVolume({ 'backup-verify': 'daily' });
-    expect([await runsAt(cluster, '01T00'), await cluster.findings()]).toEqual([[], []]);
+    expect(await runsAt(cluster, '01T00')).toEqual([]);
+    expect(await cluster.findings()).toEqual([]);
     await cluster.backUp();
     cluster.repositories.length = 0;
     await runsAt(cluster, '01T01');

@@ -67,16 +67,14 @@ const list = (context: CommandContext, ...names: string[]) =>
 
 it('says which volumes a rollback has set aside, rolled back and skipped', async () => {
   const { notes, exitCode } = await rollBack(contextWith({}));
-  expect([exitCode, notes]).toEqual([
-    0,
-    [
-      expect.stringContaining('it is now data-kept'),
-      'rolled back volume data',
-      expect.stringContaining('kept as snapshot data@kept'),
-      expect.stringContaining('volume logs has the data that it had last'),
-      expect.stringContaining('not rolled back: volume files'),
-      expect.stringContaining('docker openebs project rollback shop kept'),
-    ],
+  expect(exitCode).toBe(0);
+  expect(notes).toEqual([
+    expect.stringContaining('it is now data-kept'),
+    'rolled back volume data',
+    expect.stringContaining('kept as snapshot data@kept'),
+    expect.stringContaining('volume logs has the data that it had last'),
+    expect.stringContaining('not rolled back: volume files'),
+    expect.stringContaining('docker openebs project rollback shop kept'),
   ]);
 });
 
