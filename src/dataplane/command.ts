@@ -6,14 +6,12 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 
-/** The exit code and the output of a program. */
 export interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** How `runCommand` runs a program. */
 export interface CommandOptions {
   /** Infinity: no limit. */
   readonly timeoutMs?: number;
@@ -91,7 +89,7 @@ export function mustSucceed(program: string, result: CommandResult): void {
   throw new AppError('internal', `${program} failed (exit ${String(result.code)}): ${lastLines}`);
 }
 
-/** How the C library words these error numbers. The plugin's image has no other language. */
+/** The C library's messages for these error numbers. The plugin's image has no other locale. */
 const ERRNO_TEXTS = {
   EBUSY: 'resource busy',
   EFBIG: 'File too large',
@@ -111,7 +109,7 @@ const LONGEST_MS = 24 * 60 * 60_000;
 /** One or several programs that work on a device. */
 export type DeviceWork = (ctx: Ctx) => Promise<CommandResult>;
 
-/** Returns the work of one program without a time limit. */
+/** Wraps one program as `DeviceWork`, without a time limit. */
 export function longCommand(program: string, args: readonly string[]): DeviceWork {
   return (ctx) => runCommand(ctx, program, args, { timeoutMs: Infinity });
 }

@@ -25,7 +25,7 @@ export interface HostPaths {
   readonly poolIds: string;
   /** Has a file for each volume whose blocks the plugin has shared (pools/file/claims.ts). */
   readonly poolClaims: string;
-  /** Has the image of each pool that is one, or a symbolic link to it. */
+  /** Contains the image file of each image pool, or a symbolic link to it. */
   readonly poolImages: string;
   /** Has a file for each pool image, which identifies the file that was mounted last (disks/image-identity.ts). */
   readonly poolImageIds: string;

@@ -68,7 +68,7 @@ export interface DetachOptions {
   readonly force?: boolean;
 }
 
-/** The data in a shared pool has had a user of a later epoch, who does not use it any more. */
+/** A host with a later epoch has used the data in a shared pool, and no longer uses it. */
 export class LaterEpochError extends AppError {
   readonly epoch: number;
 
@@ -158,7 +158,7 @@ export async function isDeviceInUse(device: string): Promise<boolean> {
 }
 
 /**
- * Returns the sequence number (diskseq) of a device, which tells it from an earlier one with the same name: the kernel reuses names
+ * Returns the sequence number (diskseq) of a device, which distinguishes it from an earlier one with the same name: the kernel reuses names
  * at once. It is empty before Linux 5.15, and if there is no such device. Some kernels before 6.5 never change it, so an equal number
  * proves nothing.
  */

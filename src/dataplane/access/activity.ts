@@ -1,4 +1,4 @@
-/** Tells whether block devices read and write, without a request to them. */
+/** Reads the I/O statistics of block devices. It sends no request to them, so it cannot hang. */
 import { readFile } from 'node:fs/promises';
 
 /** The requests of one device. */

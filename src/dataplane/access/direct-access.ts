@@ -25,7 +25,6 @@ import {
   waitUntilUnused,
 } from './access.js';
 
-/** What direct access needs from the host. */
 export interface DirectAccessOptions {
   readonly mounter: Pick<Mounter, 'attach' | 'cutOff' | 'fileOf' | 'growDevice'>;
   readonly paths: PoolPaths;
@@ -46,7 +45,6 @@ const CUT_OFF_BYTES = 512;
 const GONE_MS = 5000;
 const POLL_MS = 5;
 
-/** Creates the access through a loop device on the backing file. */
 export function createDirectAccess(options: DirectAccessOptions): Access {
   /** The open devices by volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
   const handles = new Map<string, FileHandle>();
@@ -111,12 +109,12 @@ async function waitUntilGone(ctx: Ctx, devices: KnownDevices, volumeId: string):
 
 interface KnownDevice {
   readonly device: string;
-  /** Tells the device from a later one with the same name (`sequenceOf`). */
+  /** Distinguishes the device from a later one with the same name (`sequenceOf`). */
   readonly sequence: string;
   /** Identifies the file that the device uses (pools/file/identity.ts); undefined if unknown. */
   readonly file: string | undefined;
   /**
-   * Undefined until `find` has searched for it. It ignores volumes without a pool on this host: if several hosts run in containers
+   * Undefined until `find` has searched for the pool. `find` ignores volumes without a pool on this host: if several hosts run in containers
    * on one machine, each sees the loop devices of all.
    */
   pool: string | undefined;
@@ -131,7 +129,10 @@ class KnownDevices {
   readonly #mounter: DirectAccessOptions['mounter'];
   readonly #paths: PoolPaths;
   readonly #findHiddenPool: DirectAccessOptions['findHiddenPool'];
-  /** The devices by volume ID. One that is gone stays until `release`. None is missing, because only this process creates them. */
+  /**
+   * The devices by volume ID. A device that has disappeared stays here until `release`. The map is complete,
+   * because only this process creates devices.
+   */
   #all: Promise<Map<string, KnownDevice>> | null = null;
 
   constructor({ mounter, paths, findHiddenPool }: DirectAccessOptions) {
@@ -201,7 +202,10 @@ class KnownDevices {
     return new Map((await Promise.all(found)).flat());
   }
 
-  /** The device has to name the volume. The sequence number alone counts only if the device tells nothing, as on a dead disk. */
+  /**
+   * The device must name the volume. An equal sequence number alone is enough only if the device reports no
+   * file, as on a dead disk.
+   */
   async #isSameDevice({ device, sequence }: KnownDevice, now: Inspected, volumeId: string): Promise<boolean> {
     if (now.backing === '' || now.sequence !== sequence) return false;
     if (sequence !== '' && volumeOf(now.backing) === volumeId) return true;

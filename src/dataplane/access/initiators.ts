@@ -34,7 +34,6 @@ const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 /** Column of losetup: device number of the file system that holds the backing file. */
 const BACKING = 'BACK-MAJ:MIN';
 
-/** What is needed to run the initiators of this host. */
 export interface InitiatorOptions {
   readonly roles: RoleContainers;
   readonly mounter: Pick<Mounter, 'growInitiator'>;
@@ -52,11 +51,16 @@ export interface InitiatorProtocol {
   readonly kind: AccessKind;
   /** The role, and its image. */
   readonly program: Pick<RoleContainer['container'], 'command' | 'image'>;
-  /** What a write waits for, and what to check then. */
+  /**
+   * Completes the message "the last writes of the volume wait for ...": names the peer, and what to check.
+   */
   readonly peer: string;
   /** The settings that a running initiator cannot change. */
   readonly sessionOf: (spec: DeviceSpec) => RoleSpec['lines'];
-  /** The settings that belong to the secret. An initiator keeps its login until it ends, so new ones do not make it outdated. */
+  /**
+   * The login settings. An initiator keeps its login until it ends, so a change of them does not make it
+   * outdated.
+   */
   readonly loginOf?: (spec: DeviceSpec) => RoleSpec['lines'];
   /** The content of the file `secret`. */
   readonly secretOf: (spec: DeviceSpec) => string;

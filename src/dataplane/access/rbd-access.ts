@@ -1,6 +1,6 @@
 /**
  * Attaches a volume in a Ceph pool, on any host. Its initiator cuts off the previous user of the RBD image, and takes the exclusive lock,
- * before it has a device (plugin/roles/lock.c). So this also holds when the Docker engine starts an initiator without the plugin.
+ * before it has a device (plugin/roles/lock.c). So there is only one writer even if the Docker engine starts an initiator without the plugin.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -13,7 +13,6 @@ import { LostDataError } from '../pools/pool.js';
 import { type Access, type Device, type DeviceSpec, LaterEpochError } from './access.js';
 import { createInitiatorAccess, type InitiatorOptions, type InitiatorProtocol } from './initiators.js';
 
-/** What is needed to attach RBD images. */
 export interface RbdAccessOptions extends InitiatorOptions {
   readonly ceph: Pick<Ceph, 'find'>;
 }
@@ -21,16 +20,15 @@ export interface RbdAccessOptions extends InitiatorOptions {
 const SETTINGS = {
   // Ten years, in case librbd itself ever breaks a lock.
   rbd_blocklist_expire_seconds: '315360000',
-  // A new QEMU tries again. By default, one waits for five minutes.
+  // A new QEMU process retries after this timeout. The default is five minutes.
   client_mount_timeout: '10',
-  // A timeout would become an I/O error. These replace what the monitors may have for all clients.
+  // A timeout would become an I/O error. These settings override any that the monitors set for all clients.
   rados_osd_op_timeout: '0',
   rados_mon_op_timeout: '0',
 };
 
 const ABSENT: Device = { kind: 'shared', state: 'absent', path: null, epoch: null, isFor: () => false };
 
-/** Creates the access to the volumes of all Ceph pools. */
 export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
   const { roles } = options;
   const initiators = createInitiatorAccess(options, rbdProtocol(options.ceph));
@@ -101,7 +99,7 @@ function rbdProtocol(ceph: Pick<Ceph, 'find'>): InitiatorProtocol {
   };
 }
 
-/** Throws the error of the initiator, in the class that callers act on. */
+/** Rethrows the initiator's error as the error class that callers handle, such as `LostDataError`. */
 async function explain(ctx: Ctx, roles: RoleContainers, spec: DeviceSpec, reason: unknown): Promise<never> {
   const { status } = await roles.observe(ctx, initiatorName(spec.volumeId)).catch(() => ({ status: null }));
   if (status?.state !== 'error') throw AppError.from(reason);

@@ -4,8 +4,9 @@ import type { SharedPoolKind } from '../pools/pools.js';
 import type { Access, DeviceSpec } from './access.js';
 
 /**
- * @param access its devices have the kind `shared`. Its `observe` and `list` must not wait for the pool, because
- * all volumes pass them
+ * Routes each volume of a shared pool to `access`, and all other volumes to `others`.
+ * @param access its devices have the kind `shared`. Its `observe` and `list` must not wait for the pool,
+ * because they are called for every volume
  */
 export function addSharedAccess(
   others: Access,

@@ -22,7 +22,7 @@ export interface FileSystemSpace {
 
 /** The space and the files of a mounted file system. */
 export interface Measured extends FileSystemSpace {
-  /** The part of `used` that files take, as far as the file system tells it from its own metadata. */
+  /** The part of `used` that files take, as far as the file system distinguishes them from its metadata. */
   readonly data?: number | undefined;
   readonly files: Files;
   /** The block device that is mounted. */
@@ -102,7 +102,7 @@ export async function limitUnwritten(
  */
 export async function resizeBalloon(ctx: Ctx, mountpoint: string, bytes: number): Promise<void> {
   await makeBalloon(mountpoint);
-  // That can take long in a frozen file system.
+  // `makeBalloon` can take long in a frozen file system.
   ctx.signal.throwIfAborted();
   await mustRun(ctx, 'openebs-mounter', ['balloon', path.join(mountpoint, BALLOON), String(bytes)]);
 }

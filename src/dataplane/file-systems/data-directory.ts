@@ -31,7 +31,10 @@ export async function makeData(data: string, owner: RootOwner): Promise<void> {
   await rename(unfinished, data);
 }
 
-/** Sets the values again that the user gave as options, if they have changed and `isReplaced` says that Docker did it. */
+/**
+ * Restores the owner and mode that the user gave as options, if they differ now and `isReplaced` says that
+ * Docker changed them.
+ */
 export async function restoreOwner(
   data: string,
   owner: RootOwner,
@@ -133,7 +136,7 @@ export function followUserRemap(ctx: Ctx, engine: Pick<Engine, 'info'>): OwnerOn
   };
 }
 
-/** Containers have no higher IDs, so those can only mean IDs of the host. */
+/** IDs beyond the remapped range do not exist in containers, so they are treated as IDs of the host. */
 function shift(id: number, first: number): number {
   return id < REMAPPED_IDS ? first + id : id;
 }

@@ -15,7 +15,7 @@ import { isDeviceInUse } from '../access/access.js';
 import { type CommandResult, mustSucceed, runCommand, LongCommands, longCommand } from '../command.js';
 import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
 
-/** Takes the place of the directory at which the file system was last mounted. */
+/** Stored in the superblock's field for the last mountpoint. */
 const MARK = 'openebs is growing this file system';
 /** Exit codes of e2fsck: 0 clean, 1 repaired. */
 const FSCK_REPAIRED = 1;
@@ -55,7 +55,7 @@ export type BeforeRepair = () => Promise<void>;
 /** What the caller adds to the growth of an ext4 that is not mounted. */
 export interface GrowthHooks {
   readonly beforeRepair?: BeforeRepair;
-  /** Learns that the growth was refused or has failed, also after the caller's timeout. Must not reject. */
+  /** Called if the growth is refused or fails, even after the caller's timeout. Must not reject. */
   readonly onFailure?: (reason: unknown) => Promise<void>;
 }
 
@@ -83,7 +83,6 @@ export interface Ext4Tools {
   ) => Promise<void>;
 }
 
-/** Creates the tools. They remember which programs still run on which device. */
 export function createExt4Tools(mounter: Pick<Mounter, 'readHead'>): Ext4Tools {
   const checks = new LongCommands('is being checked and repaired (e2fsck)');
   const growths = new LongCommands('is being checked and extended (e2fsck, resize2fs)');

@@ -71,8 +71,8 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   /** Checks and mounts a file system, and creates the directory for containers if it is missing. */
   readonly mount: (ctx: Ctx, request: MountRequest) => Promise<void>;
   /**
-   * Keeps the path of the directory for containers from leading elsewhere, until the result is disposed of. While the directory is
-   * open, its file system cannot be unmounted.
+   * Opens the directory for containers, so that its path cannot be redirected until the result is disposed
+   * of. While the directory is open, its file system cannot be unmounted.
    * @throws `conflict` for a link
    */
   readonly holdData: (mountpoint: string) => Promise<AsyncDisposable>;
@@ -89,7 +89,7 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   /** Unmounts whatever is mounted there. Idempotent. */
   readonly unmount: (ctx: Ctx, mountpoint: string) => Promise<void>;
   /**
-   * Ends a file system whose device is gone: even reads of cached files fail then in the containers that still have it mounted. With
+   * Shuts down a file system whose device is gone: even reads of cached files fail then in the containers that still have it mounted. With
    * `dead`, it also works if only they have mounted it, for example after a restart of the plugin. The caller unmounts it.
    * @throws `internal` if nothing is mounted there, or if the file system cannot do this
    */
@@ -178,9 +178,9 @@ function balloonRequests(
   mounter: Mounter,
   locks: KeyedMutex,
 ): Pick<FileSystems, 'resizeBalloon' | 'slowWriters' | 'suspendBalloon'> {
-  /** Each suspension has an object of its own, because the end of one may come after the beginning of the next. */
+  /** Each suspension is a separate object, because one may end after the next has begun. */
   const suspensions = new Set<{ readonly mountpoint: string }>();
-  /** The file systems whose writers are slowed down: mountpoint -> it still has a balloon. */
+  /** The file systems whose writers are slowed down: mountpoint -> whether it still has a balloon. */
   const slowed = new Map<string, boolean>();
   return {
     resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number): Promise<void> =>
@@ -268,12 +268,15 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
 /** A file system whose device no longer works. */
 export interface DeadFileSystem {
   readonly device: string;
-  /** The `sequenceOf` the device while it worked. */
+  /** The result of `sequenceOf` while the device still worked. */
   readonly sequence: string;
   readonly type: FileSystem;
 }
 
-/** A second mount of a file system needs nothing from its device. Does nothing if no container has it mounted. */
+/**
+ * Mounts a dead file system again, so that it can be shut down. That works because a second mount does not
+ * read the device. Does nothing if no container has it mounted.
+ */
 async function mountDead(
   ctx: Ctx,
   mounter: Mounter,
@@ -346,7 +349,7 @@ async function entryOf(mountpoint: string): Promise<MountEntry | null> {
   return (await readMounts()).findLast((entry) => entry.mountpoint === mountpoint) ?? null;
 }
 
-/** Also finds what an interrupted mount or unmount has left. Returns the mount that has to go first. */
+/** Also finds the mounts that an interrupted mount or unmount has left. Returns the one to unmount first. */
 async function anyEntryOf(mountpoint: string): Promise<MountEntry | null> {
   const { pin, staging } = mountPlacesOf(mountpoint);
   const entries = await readMounts();

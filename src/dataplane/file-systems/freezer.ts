@@ -4,7 +4,7 @@
  *
  * INVARIANTS
  * - That process thaws when the plugin ends, and when the plugin has not renewed the freeze for 10 s.
- * - If that process is killed, the plugin thaws: at once, or at its next start. A marker file tells it that the freeze is its own.
+ * - If that process is killed, the plugin thaws: at once, or at its next start. A marker file shows that the plugin made the freeze.
  * - Nobody thaws a freeze of another program.
  */
 import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -28,7 +28,6 @@ export interface Freezer {
   thawLeftovers(): Promise<void>;
 }
 
-/** A mounted file system. */
 export interface FrozenVolume {
   readonly id: string;
   readonly name: string;
@@ -38,15 +37,15 @@ export interface FrozenVolume {
 
 /** One freeze. Call the methods in this order. Those that wait throw an `InterruptedError` if the freeze is lost. */
 export interface Freeze {
-  /** Waits until the disk has what was written before. Writers go on meanwhile. */
+  /** Flushes earlier writes to the disk. Writers are not blocked meanwhile. */
   sync(ctx: Ctx): Promise<void>;
   /**
-   * Holds all writers, and waits until the disk has a clean file system.
+   * Blocks all writers, and waits until the disk has a clean file system.
    * @throws `conflict` if another program has frozen it, or if it has failed
    */
   freeze(ctx: Ctx): Promise<void>;
   /**
-   * Moves the deadline. Call it at any time.
+   * Extends the deadline of the freeze. Call it at any time.
    * @throws InterruptedError
    */
   renew(): void;
@@ -63,7 +62,6 @@ export class InterruptedError extends AppError {
   }
 }
 
-/** What is needed to freeze file systems. */
 export interface FreezerOptions {
   readonly paths: Pick<HostPaths, 'view' | 'run' | 'mountpoint'>;
   readonly mounter: Pick<Mounter, 'connectFreeze' | 'thawLeftover'>;
@@ -71,7 +69,10 @@ export interface FreezerOptions {
 
 /** The first byte of a marker while no freeze of the plugin exists. */
 const THAWED = 't';
-/** The file beside a marker names the file system. No role gets it, so a role cannot make the plugin thaw another one. */
+/**
+ * A file with this suffix beside the marker names the file system. No role can access that file, so a role
+ * cannot make the plugin thaw another file system.
+ */
 const DEVICE_SUFFIX = '.device';
 const [DONE, FROZEN_BY_OTHERS, BROKEN] = ['0', '6', '7'];
 /** A thaw waits for the disk. If that takes longer, it goes on in the background. */

@@ -28,14 +28,12 @@ export interface Grower {
   grow(ctx: Ctx, volume: MountedVolume): Promise<void>;
 }
 
-/** The fields of a volume's record that a grower needs. */
 export interface MountedVolume {
   readonly id: string;
   readonly name: string;
   readonly fs: FileSystem;
 }
 
-/** What a grower works with. */
 export interface GrowerOptions {
   readonly engine: Pick<Engine, 'runJob'>;
   readonly paths: Pick<HostPaths, 'view' | 'mountpoint'>;
@@ -48,7 +46,6 @@ const MOUNTED_AT = '/mnt';
 /** Its number in linux/capability.h. */
 const CAP_SYS_RESOURCE = 24n;
 
-/** Creates the grower of this host. */
 export function createGrower(options: GrowerOptions): Grower {
   return {
     canGrow: async (fs) => fs !== 'ext4' || (await engineHasSysResource(options.paths)),
@@ -56,7 +53,7 @@ export function createGrower(options: GrowerOptions): Grower {
   };
 }
 
-/** The engine can give a container only those capabilities that it may have itself. */
+/** The engine can give a container only the capabilities in its own bounding set. */
 async function engineHasSysResource({ view }: GrowerOptions['paths']): Promise<boolean> {
   const read = (file: string) => readFile(view(file), 'utf8').catch(() => '');
   const engine = Number(await read(ENGINE_PID_FILE));
@@ -83,7 +80,7 @@ async function grow(ctx: Ctx, options: GrowerOptions, { id, name, fs }: MountedV
     stopTimeoutSeconds: 10,
   });
   if (code === 0) return;
-  // Without a reason, somebody has killed the container.
+  // No output means that somebody has killed the container.
   if (output === '') throw new AppError('unavailable', `the growth of volume ${name} was interrupted`);
   throw new AppError('internal', `the kernel cannot extend the mounted ${fs}: ${output} (see dmesg)`);
 }

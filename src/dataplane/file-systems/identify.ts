@@ -25,7 +25,7 @@ export function identifyFileSystem(head: Buffer): FoundFileSystem | null {
     found.push({ fs: 'ext4', sectorBytes: head.readUInt32LE(EXT.logBlockSize) < 2 ? 512 : 4096 });
   if (hasText(0, 'XFSB'))
     found.push({ fs: 'xfs', sectorBytes: head.readUInt16BE(XFS_SECTOR_SIZE) < 4096 ? 512 : 4096 });
-  // Another signature beside that of a btrfs may be what is left of an earlier file system.
+  // Another signature beside that of a btrfs may be left over from an earlier file system.
   if (hasText(BTRFS_MAGIC, '_BHRfS_M')) return null;
   return found.length === 1 ? (found[0] ?? null) : null;
 }

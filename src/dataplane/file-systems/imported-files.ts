@@ -26,7 +26,8 @@ export async function gatherImportedFiles(root: string): Promise<void> {
     const files = names.filter((name) => !STAYING.has(name));
     const mustGather = !names.includes(MARK) && (isBegun || !wasVolume);
     if (mustGather) await gather(root, files);
-    // The balloon is no lasting sign, because it may be deleted. A full file system gets the mark at a later mount.
+    // The balloon alone does not prove the import, because it may be deleted. A full file system gets the
+    // mark at a later mount.
     else if (!names.includes(MARK)) await mark(root).catch(() => undefined);
     if (!mustGather && !isBegun) return;
     // The container that extends a file system has no capability to open a private directory.
@@ -42,7 +43,10 @@ export async function gatherImportedFiles(root: string): Promise<void> {
   }
 }
 
-/** True if the files have not moved yet. The directory `data` does not tell, because the image may have its own. */
+/**
+ * True if the files have not moved yet. The directory `data` proves nothing, because the image may contain
+ * one itself.
+ */
 export async function awaitsGathering(root: string): Promise<boolean> {
   const names = await readdir(root);
   return !names.includes(MARK) && !names.includes(BALLOON);
@@ -58,7 +62,7 @@ async function gather(root: string, names: readonly string[]): Promise<void> {
   const unfinished = path.join(root, UNFINISHED);
   const { uid, gid, mode } = await lstat(root);
   await mkdir(unfinished, { recursive: true });
-  // A link would lead the files out of the volume.
+  // With a link, the files would be moved out of the volume.
   if (!(await lstat(unfinished)).isDirectory())
     throw new AppError('unavailable', `${UNFINISHED} is not a directory`);
   await chown(unfinished, uid, gid);

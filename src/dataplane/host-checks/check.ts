@@ -1,6 +1,5 @@
 /** The results of `doctor`. */
 
-/** The result of one check. */
 export interface Check {
   readonly name: string;
   readonly state: 'ok' | 'skip' | 'warn' | 'fail';
@@ -11,13 +10,12 @@ export interface Check {
   readonly todo: string;
 }
 
-/** Returns the result of a check that has passed. */
 export function ok(name: string, found: string): Check {
   return { name, state: 'ok', found, means: '', todo: '' };
 }
 
 /**
- * Returns the result of a check that only root can make. It is no fault.
+ * Returns the result of a check that only root can make. It does not count as a failure.
  * @param action completes "only root can"
  */
 export function skip(name: string, action: string): Check {

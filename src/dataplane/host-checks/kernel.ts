@@ -46,7 +46,7 @@ async function openError(device: string): Promise<string> {
 }
 
 /**
- * Judges the attempt to open a device.
+ * Turns the result of opening a device into a check result.
  * @param module the kernel module that provides the device
  * @param code the system's error code; empty if there was no error
  */
@@ -88,7 +88,7 @@ export interface LoopFacts {
   readonly grows: boolean;
 }
 
-/** Judges whether another volume can get a loop device. */
+/** Checks whether another volume can get a loop device. */
 export function judgeLoop({ nodes, free, used, grows }: LoopFacts): Check {
   const found = `${String(used)} in use, ${String(free)} free`;
   if (grows) return ok('loop devices', `${found}; the kernel creates more when needed`);

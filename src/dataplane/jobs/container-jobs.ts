@@ -1,6 +1,6 @@
 /**
- * Runs jobs in containers. A job's directory with its sockets exists from before its container is created until that is gone. So a
- * directory without a running job names a container that may be left.
+ * Runs jobs in containers. A job's directory with its sockets is created before its container, and removed
+ * after it. So a directory without a running job names a container that may be left over.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -17,7 +17,6 @@ import type { HostPaths } from '../host-paths.js';
 import { JobSockets } from './job-sockets.js';
 import { type Job, type JobEnd, type Jobs, MissingSourceError } from './jobs.js';
 
-/** The start of the names of the containers of jobs. */
 export const JOB_PREFIX = 'openebs-job-';
 
 /** Longer than Job.pm lets a program clean up. */
@@ -27,7 +26,6 @@ const CONNECT_MS = 60_000;
 /** The engine's error for a bind mount without a source. */
 const NO_SOURCE = /bind source path does not exist: (.*\S)/;
 
-/** What jobs need from their host. */
 export interface JobOptions {
   readonly engine: Pick<Engine, 'startJob' | 'removeContainer'>;
   readonly paths: Pick<HostPaths, 'view' | 'jobs'>;
@@ -35,7 +33,6 @@ export interface JobOptions {
   readonly cluster: string;
 }
 
-/** The jobs of this host. */
 export class ContainerJobs implements Jobs {
   readonly #options: JobOptions;
   readonly #locks = new KeyedMutex();
@@ -87,7 +84,7 @@ export class ContainerJobs implements Jobs {
       return { code, errors };
     } finally {
       sockets.close();
-      // The caller's signal may have aborted, but it relies on the mounts being free.
+      // The caller's signal may have aborted, but the caller relies on the mounts being released.
       await this.#remove({ ...ctx, signal: new AbortController().signal }, name).catch((err: unknown) => {
         ctx.log.warn({ err }, 'cannot remove the container of a job: the next job tries again');
       });

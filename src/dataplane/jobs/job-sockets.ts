@@ -63,7 +63,7 @@ export class JobSockets {
 
   async #passOutput({ onLine = () => undefined, onOutput, onSocket }: Job, output: Socket): Promise<void> {
     if (onSocket === undefined) return onOutput ? read(output, onOutput) : readLines(output, onLine);
-    // Its reader may be slower than the program, and must still get the last bytes.
+    // The consumer of `onSocket` may be slower than the program, and must still get the last bytes.
     const closed = output.closed ? null : new Promise((resolve) => output.once('close', resolve));
     onSocket(output);
     await closed;

@@ -51,7 +51,10 @@ export interface Job {
   readonly hostname?: string;
   /** The program and its threads get higher process IDs than this one. */
   readonly abovePid?: number;
-  /** Gets the other end of standard output, which also carries bytes to the program. In place of `onOutput` and `onLine`. */
+  /**
+   * Gets a socket that is connected to the program's standard output, and also carries bytes to the program.
+   * Replaces `onOutput` and `onLine`.
+   */
   readonly onSocket?: (socket: Socket) => void;
   /** Gets standard output as it comes, in place of `onLine`. */
   readonly onOutput?: (chunk: Buffer) => void;

@@ -6,7 +6,7 @@
  * of /var/lib unless Docker's directory has its own. The plugin would then write to a directory that a new disk hides.
  *
  * So the plugin makes its own copy of the state directory, which the kernel keeps up to date if the host shares its mounts, as
- * systemd does. It does not rely on that: before it uses a pool, it compares its mounts with the host's, and repeats what is missing.
+ * systemd does. It does not rely on that: before it uses a pool, it compares its mounts with the host's, and replays the missing mounts and unmounts.
  */
 import { readdir, readFile, realpath } from 'node:fs/promises';
 import path from 'node:path';
@@ -31,7 +31,6 @@ import {
   placeIn,
 } from '../../lib/mount-info.js';
 
-/** What is needed to follow the mounts of the host. */
 export interface HostViewDeps {
   readonly paths: HostPaths;
   /** Ends this process; the engine then starts a new one. */
@@ -48,9 +47,10 @@ export interface HostMounts {
   /** Returns the file with the host's mounts, for `Mounter.watchMounts`. */
   findTable(): Promise<string | null>;
   /**
-   * Looks below the mounts on the way to a file of the host. Returns the mountpoint of the one that hides the file with this identity.
-   * Null: the path leads to that file, or would not do so without these mounts either. One directory of the path may be `*`.
-   * @throws if that is unknown
+   * Finds the mount that hides the file with this identity at a path of the host, and returns its mountpoint.
+   * Returns null if the path leads to that file, or if it would not do so without the mounts either. One
+   * directory of the path may be `*`.
+   * @throws if the check fails
    */
   findCover(file: string, identity: string): Promise<string | null>;
 }
@@ -63,13 +63,13 @@ interface Directories {
   readonly inPlugin: string;
 }
 
-/** Each change takes one or two steps. A limit, in case a step does not have its effect. */
+/** Each change takes one or two steps. The limit ends the loop if a step has no effect. */
 const MAX_STEPS = 100;
 const STEP_MS = 5000;
 /** The pause after a step has failed, for example because the kernel is too old. */
 const RETRY_MS = 30_000;
 
-/** Compares the plugin's mounts with those of the host, and repeats what is missing. */
+/** Compares the plugin's mounts with those of the host, and replays the differences. */
 export class HostView implements HostMounts {
   readonly #life: Ctx;
   readonly #deps: HostViewDeps;
@@ -80,7 +80,7 @@ export class HostView implements HostMounts {
   /** The host's mounts at the last comparison. */
   #compared = '';
   #host: MountTree = { directory: '', mounts: [] };
-  /** What the plugin could not repeat, why, and when, by the monotonic clock. */
+  /** The differences that the plugin could not replay, with the reason and the time (monotonic clock). */
   #stale = { differences: [] as readonly MountDifference[], reason: '', atMs: 0 };
   #running: Promise<void> = Promise.resolve();
   #queued: Promise<void> | null = null;
@@ -111,7 +111,7 @@ export class HostView implements HostMounts {
   }
 
   /**
-   * Repeats the mounts and unmounts that the host has made in the state directory. Waits for no disk.
+   * Replays the mounts and unmounts that the host has made in the state directory. Waits for no disk.
    * @param directory a path on the host
    * @throws `unavailable` if the plugin still sees another disk than the host at this directory, or below it
    */
@@ -187,7 +187,7 @@ export class HostView implements HostMounts {
     if (JSON.stringify(host) !== this.#compared || isRetryDue) await this.#catchUp(directories, host);
   }
 
-  /** Repeats one difference at a time, because a step can remove others too. */
+  /** Replays one difference at a time, because one step can also resolve other differences. */
   async #catchUp(directories: Directories, seen: MountTree): Promise<void> {
     let host = seen;
     let differences: MountDifference[] = [];
@@ -197,7 +197,8 @@ export class HostView implements HostMounts {
       const before = JSON.stringify(host);
       differences = compareTrees(host, { directory: directories.inPlugin, mounts: await readMounts() });
       host = await readHostTree(directories);
-      // Otherwise a mount that the kernel has just passed on would look like one that the host does not have.
+      // Start again if the host's mounts have changed meanwhile. Otherwise a mount that the kernel has just
+      // propagated would look like a surplus one.
       if (JSON.stringify(host) !== before) continue;
       const [first] = differences;
       if (first === undefined) break;
@@ -222,7 +223,8 @@ export class HostView implements HostMounts {
   }
 
   async #repeat(directories: Directories, { at, isSurplus }: MountDifference): Promise<void> {
-    // The state directory is always a copy. Without it, the plugin could see another disk.
+    // The state directory itself is never just unmounted, but copied again. Otherwise the plugin could see
+    // another disk.
     if (!isSurplus || at === '') return this.#copy(directories, at, isSurplus ? [at] : []);
     await this.#change('umount', ['--lazy', '--no-canonicalize', path.join(directories.inPlugin, at)]);
   }
@@ -311,7 +313,9 @@ async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountT
   );
 }
 
-/** Returns the directories of the host that the plugin's running containers have, as in `placeIn`. */
+/**
+ * Returns the host directories that the plugin's running containers have mounted, in the format of `placeIn`.
+ */
 async function findPlacesOfRoles(paths: HostPaths): Promise<string[]> {
   const mounts = (await findRoleProcesses(paths)).flatMap((role) => role.mounts);
   return mounts
@@ -321,7 +325,7 @@ async function findPlacesOfRoles(paths: HostPaths): Promise<string[]> {
 
 /** A process of one of the plugin's containers. */
 export interface RoleProcess {
-  /** The path in the plugin of its root directory. */
+  /** Its root directory, as a path in the plugin. */
   readonly root: string;
   readonly mounts: readonly MountEntry[];
 }

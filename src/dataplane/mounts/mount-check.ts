@@ -10,7 +10,6 @@ import type { FileSystems } from '../file-systems/file-systems.js';
 import type { HostPaths } from '../host-paths.js';
 import { propagatedMount } from './host-mounts.js';
 
-/** What the check needs. */
 export interface MountCheckDeps {
   readonly engine: Pick<Engine, 'info' | 'findsDirectory'>;
   readonly paths: HostPaths;
@@ -19,7 +18,6 @@ export interface MountCheckDeps {
   readonly restart: (reason: string) => void;
 }
 
-/** The check of whether the Docker engine sees the plugin's mounts. */
 export interface MountCheck {
   /** Returns true after the check has succeeded or has requested a restart: then it need not run again. */
   isDone(): boolean;

@@ -58,7 +58,7 @@ interface DeviceRequests {
    * @throws `in_use` if another program has locked the file; a `CannotOpenError`
    */
   readonly attach: (ctx: Ctx, file: string, sizeBytes: number, sectorBytes: number) => Promise<OpenDevice>;
-  /** Counts the blocks of a file. Fails with EOPNOTSUPP if its file system does not tell. */
+  /** Counts the blocks of a file. Fails with EOPNOTSUPP if its file system cannot report them. */
   readonly countBlocks: (file: string) => Promise<FileBlocks>;
   /** Makes xfs take one new block for each shared block that is overwritten in this file, or in new files of this directory. */
   readonly unshareSingleBlocks: (file: string) => Promise<void>;
@@ -72,7 +72,7 @@ interface DeviceRequests {
   readonly cutOff: (ctx: Ctx, device: string, identity: string) => Promise<void>;
   /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
   readonly guard: (ctx: Ctx, file: string) => Promise<OpenDevice>;
-  /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
+  /** Shuts down a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
   readonly shutDown: (ctx: Ctx, directory: string) => Promise<void>;
   /** Returns the file that a loop device uses. */
   readonly fileOf: (device: string) => Promise<LoopFile>;
@@ -80,7 +80,7 @@ interface DeviceRequests {
   readonly readHead: (ctx: Ctx, device: string) => Promise<Buffer>;
 }
 
-/** What a file consists of (plugin/roles/copy.h). */
+/** The amount of data and the number of extents of a file (plugin/roles/copy.h). */
 interface FileMeasure {
   readonly dataBytes: number;
   readonly extents: number;
@@ -99,8 +99,8 @@ interface CopyRequests {
   /** Measures what a copy of the file would have to do. */
   readonly measureFile: (ctx: Ctx, file: string) => Promise<FileMeasure>;
   /**
-   * Keeps writers away from a backing file.
-   * @throws `in_use` if it has one
+   * Locks a backing file against writers.
+   * @throws `in_use` if the file has a writer
    */
   readonly lockFile: (ctx: Ctx, file: string) => Promise<FileLock>;
   /** Gives the keeper a job of plugin/roles/copy.h. Returns the connection for its reports, which ends with the job. */
@@ -123,7 +123,10 @@ export interface Mounter extends DeviceRequests, CopyRequests {
   readonly mount: (ctx: Ctx, request: Mounted & { readonly options: string }) => Promise<void>;
   /** Pins the directory `data` of the file system at `staging`, and then moves that to `mountpoint`. Fails if `data` is a link. */
   readonly publish: (ctx: Ctx, places: MountPlaces) => Promise<void>;
-  /** Waits until the disk has taken a write and all earlier ones, while the file system stays mounted. Ends with the signal. */
+  /**
+   * Waits until the disk has completed a new write and all earlier ones. The file system stays mounted.
+   * Returns early if the signal aborts.
+   */
   readonly flush: (ctx: Ctx, directory: string) => Promise<void>;
   /** Unmounts the file system, and resolves when all data is on the device. After `directory`, it tries to unmount `pin`. */
   readonly unmount: (ctx: Ctx, mounted: Omit<Mounted, 'type'>, pin?: string) => Promise<void>;

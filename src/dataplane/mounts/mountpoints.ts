@@ -28,7 +28,6 @@ export interface MountPlaces {
   readonly pin: string;
 }
 
-/** Returns the places that belong to a mountpoint. */
 export function mountPlacesOf(mountpoint: string): MountPlaces {
   const below = (folder: string) => path.join(path.dirname(mountpoint), folder, path.basename(mountpoint));
   return { mountpoint, staging: below('staging'), pin: below('pinned') };
@@ -40,7 +39,7 @@ export async function makeMountpoint(mountpoint: string): Promise<void> {
   const data = path.join(mountpoint, DATA_DIRECTORY);
   // Docker has created it while the link was missing. If it has files, it stays: see `findWrittenMountpoints`.
   if (await isDirectoryOfHost(data)) await rmdir(data).catch(() => undefined);
-  // Usually it exists already. A mount must not fail for it.
+  // The link usually exists already. A mount must not fail because of it.
   await symlink('the-volume-is-not-mounted', data).catch(() => undefined);
 }
 
@@ -54,7 +53,10 @@ async function isDirectoryOfHost(data: string): Promise<boolean> {
   }
 }
 
-/** Directories in place of the link, into which containers have written. A mounted volume hides its one. */
+/**
+ * Finds directories that have replaced the link, and into which containers have written. Skips mounted
+ * volumes, because the mount hides such a directory.
+ */
 export async function findWrittenMountpoints({
   mountpoint,
 }: Pick<HostPaths, 'mountpoint'>): Promise<string[]> {
@@ -85,7 +87,7 @@ export async function removeLeftoverMountpoints(
   const mounted = new Set((await readMounts()).map((entry) => entry.mountpoint));
   for (const directory of orphaned.filter((one) => !mounted.has(one))) {
     await unlink(path.join(directory, DATA_DIRECTORY)).catch(() => undefined);
-    // A reboot leaves the other two behind.
+    // A reboot leaves the pin and staging directories behind.
     const { pin, staging } = mountPlacesOf(directory);
     for (const place of [pin, staging, directory]) await rmdir(place).catch(() => undefined);
   }

@@ -1,5 +1,5 @@
 /**
- * The part of a pool's contract about space that is free on a disk, but already promised.
+ * The part of a pool's contract about space that is free on a disk, but already reserved.
  *
  * To overwrite a block that a replica shares with a snapshot or a clone takes a new block. No balloon can prevent that write, and if
  * it fails, the file system of the volume breaks. So each shared block of a replica is a claim on the free space of its pool, whether
@@ -20,7 +20,7 @@ export interface Claims {
 
 /** The blocks of a replica, in bytes. */
 export interface BlockCounts {
-  /** What a copy takes. */
+  /** The space that a full copy needs. */
   readonly writtenBytes: number;
   /** What it would share with a new snapshot, if its pool shares blocks. */
   readonly shareableBytes: number;
@@ -36,7 +36,7 @@ export interface ClaimedBytes {
   readonly copyBytes: number;
 }
 
-/** Space that is promised until `release`. */
+/** Space that is reserved until `release`. */
 export interface Claim {
   /** Reports how much of `copyBytes` the copy has taken from the disk so far. */
   setCopied(bytes: number): void;

@@ -28,9 +28,9 @@ export interface MoveMarks {
   readCutover(replica: ReplicaKey): Promise<Cutover | null>;
 }
 
-/** Which move has brought a replica. */
+/** Identifies the move that has created a replica. */
 export interface Cutover {
-  /** The node that has received it. A copy of its disk on another host proves nothing. */
+  /** The node that has received the replica. The note is not valid in a copy of its disk on another host. */
   readonly node: string;
   /** The generation with which it has arrived. */
   readonly generation: number;
@@ -41,7 +41,6 @@ export interface Successor extends Cutover {
   readonly pool: string;
 }
 
-/** A replica with a mark. */
 export interface MovedReplica extends ReplicaKey {
   readonly successor: Successor;
 }

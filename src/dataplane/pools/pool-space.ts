@@ -21,7 +21,10 @@ export interface ReportedPool extends PoolSpace {
 export interface PoolDisk extends PoolSpace {
   /** Pools on the same file system have the same ID. */
   readonly id: string;
-  /** On a full disk, also counts the blocks that ext4 keeps for root. Volumes can use them: the kernel writes their files as root. */
+  /**
+   * Like `freeBytes`, but without subtracting claims. On a full ext4, it also counts the blocks reserved for
+   * root. Volumes can use them: the kernel writes their files as root.
+   */
   readonly rootFreeBytes: number;
 }
 
@@ -40,7 +43,7 @@ export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
 }
 
 /**
- * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already promised, for
+ * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already committed, for
  * example to journals that have no blocks yet.
  */
 export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {

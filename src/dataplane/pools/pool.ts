@@ -24,8 +24,8 @@ export type { Replica, ReplicaKey };
 export interface Pool {
   readonly name: string;
   /**
-   * True: its data belongs to one host. Only that host changes it, and others reach it through a target.
-   * False for a shared pool: any host may restore or purge its data, and attaches it after a fence.
+   * True if one host owns the data: only that host changes it, and other hosts reach it through a target.
+   * False for a shared pool: any host may restore or purge its data, and may attach it after a fence.
    */
   readonly hasHost: boolean;
   /** Each call crosses the network, so it is slow and may get no answer. Routine work must not wait for it. */
@@ -168,7 +168,7 @@ export interface TrashedReplica extends StoredReplica {
   readonly deletedAtMs: number;
   /** What a purge gives back to the pool, with the snapshots. Only an estimate if they or clones share blocks. */
   readonly allocatedBytes: number;
-  /** False for the remains of an interrupted purge. */
+  /** False for the leftovers of an interrupted purge. */
   readonly hasData: boolean;
   /** As it was passed to `trash`; null if the pool had no room for it. */
   readonly label: string | null;

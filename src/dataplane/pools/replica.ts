@@ -8,7 +8,10 @@ export interface ReplicaKey {
 
 /** The data of a volume in one pool, as the records describe it. */
 export interface Replica extends ReplicaKey {
-  /** The data has at least this size. It has more after a growth that the records do not know yet, or not any more. */
+  /**
+   * The data has at least this size. It is larger if a growth is not recorded yet, or if older records were
+   * restored.
+   */
   readonly sizeBytes: number;
   /** The data has at least this generation. A new replica has 1. */
   readonly generation: number;

@@ -91,7 +91,7 @@ export interface Snapshots {
   clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void>;
 }
 
-/** The data of a replica at one time, which its owner may also change. Disposing of it deletes it. */
+/** A point-in-time copy of a replica, which its owner may change. Disposing of it deletes it. */
 export interface PrivateCopy extends AsyncDisposable {
   /** A path on the host, or a `loopFile`. Whoever has the file open can still read it after the volume was deleted. */
   readonly file: string;
@@ -105,10 +105,9 @@ export function loopFile(number: number, name: string): string {
 /** Why a snapshot was taken. */
 export const SNAPSHOT_KINDS = ['manual', 'schedule', 'rollback', 'project', 'clone'] as const;
 
-/** One of `SNAPSHOT_KINDS`. */
 export type SnapshotKind = (typeof SNAPSHOT_KINDS)[number];
 
-/** What the caller says about a snapshot. */
+/** The part of a snapshot's description that the caller provides. */
 export interface SnapshotLabel {
   readonly name: string;
   readonly kind: SnapshotKind;
@@ -122,19 +121,24 @@ export interface SnapshotLabel {
   readonly operation: string;
   /** The size of the file system in the data, as the record of the volume had it. */
   readonly fileSystemBytes?: number | undefined;
-  /** A rollback without room for a copy has kept this data. The snapshot named here became the live data, and no longer exists. */
+  /**
+   * Set if a rollback had no room for a copy, and has kept this data by an exchange. The snapshot named here
+   * became the live data, and no longer exists.
+   */
   readonly exchangedWith?: ExchangedSnapshot | undefined;
   /** The size of the files in the data. Missing if it is unknown. */
   readonly dataBytes?: number | undefined;
 }
 
-/** What a rollback that is repeated after a crash must still know of a snapshot that has become the live data. */
+/**
+ * Describes a snapshot that has become the live data. A rollback needs this when it is repeated after a
+ * crash.
+ */
 export interface ExchangedSnapshot {
   readonly name: string;
   readonly fileSystemBytes: number;
 }
 
-/** Checks an `ExchangedSnapshot`. */
 export const exchangedShape = z.object({ name: z.string(), fileSystemBytes: z.number() });
 
 /** A point in time of a replica. */
@@ -170,13 +174,15 @@ export interface SnapshotCost {
 /** Gets reports while data is copied. The last one has `doneBytes === totalBytes`. */
 export type Progress = (doneBytes: number, totalBytes: number) => void;
 
-/** What `rollBack` is to do. */
 export interface Rollback {
   /** The snapshot whose data the replica gets. */
   readonly name: string;
   /** The label for the data that is replaced. With `exchangedWith`, the snapshot itself becomes the data, in the same atomic step. */
   readonly kept: SnapshotLabel;
-  /** Rejects unless the operation still has the volume. In a shared pool, other hosts may have gone on while this one was suspended. */
+  /**
+   * Rejects unless the operation still holds the volume. In a shared pool, other hosts may have continued
+   * while this one was suspended.
+   */
   readonly confirm?: (() => Promise<unknown>) | undefined;
   readonly progress: Progress;
 }
@@ -191,19 +197,16 @@ export interface CloneSource {
   readonly check?: ((head: Buffer) => Promise<void>) | undefined;
 }
 
-/** Returns the error for a snapshot that does not exist. */
 export function missingSnapshot(name: string): AppError {
   const text = `the volume has no snapshot ${name}: "docker openebs snapshot ls" lists its snapshots`;
   return new AppError('not_found', text);
 }
 
-/** Returns the error for a name that another snapshot of the volume has. */
 export function takenName(name: string): AppError {
   const text = `the volume already has a snapshot ${name}: choose another name, or remove that snapshot`;
   return new AppError('conflict', text);
 }
 
-/** Returns the error for a commit without a capture. */
 export function missingCapture(name: string): AppError {
   return new AppError('not_found', `snapshot ${name} was interrupted before it was complete: take it again`);
 }

@@ -24,7 +24,7 @@ export interface CephPoolOptions extends RbdDeps {
   readonly node: string;
 }
 
-/** Other hosts and other users of Ceph take the same space, so no host can promise any. */
+/** Other hosts and other users of Ceph share the same space, so no host can reserve any. */
 const NO_CLAIMS: Claims = {
   count: () => Promise.resolve({ writtenBytes: 0, shareableBytes: 0, sharedBytes: 0 }),
   add: () => Promise.resolve({ setCopied: () => undefined, release: () => undefined }),
@@ -49,7 +49,7 @@ export function createCephPools(life: Ctx, { jobs, node, ...deps }: CephPoolOpti
   };
 }
 
-/** They keep locks and unfinished work in memory, so all pools share them. */
+/** These objects keep locks and unfinished work in memory, so all pools share them. */
 interface Parts {
   readonly pools: RbdPools;
   readonly temporaries: Temporaries;
@@ -94,7 +94,8 @@ function createCephPool(name: string, parts: Parts): Pool {
     },
     async maintain(ctx, replica) {
       await verify(pools.open(replica.pool, ctx), replica);
-      // In the background, because it can take long. Before the next check, because the remains may be what fills the pool.
+      // Runs in the background, because it can take long. Starts before the space check, because leftovers
+      // may be what fills the pool.
       temporaries.sweep(pools.open(replica.pool), replica.volumeId).catch((err: unknown) => {
         ctx.log.debug({ volumeId: replica.volumeId, err }, 'cannot delete orphaned captures yet');
       });
@@ -131,7 +132,7 @@ function listReplicas(pools: RbdPools, name: string): Promise<StoredReplica[]> {
   }));
 }
 
-/** The host that mounts the volume first makes its file system. */
+/** Creates a blank image. The first host that mounts the volume creates the file system. */
 async function create(ctx: Ctx, pools: RbdPools, replica: Replica): Promise<false> {
   const pool = pools.open(replica.pool, ctx);
   const image = imageOf(replica.volumeId);

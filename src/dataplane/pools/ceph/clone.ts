@@ -64,7 +64,8 @@ export async function clone(
     await failPoint('before clone rename');
     await pool.rename(draft, image);
   } catch (reason) {
-    // The caller's signal may have aborted. What stays ends with the volume.
+    // The caller's signal may have aborted, so this opens the pool again. A draft that remains is deleted
+    // with the volume.
     await pools
       .open(pool.name)
       .remove(draft)

@@ -12,11 +12,11 @@ import type { RbdPool } from './rbd-pool.js';
 
 const PROGRAMS = '/usr/local/lib/openebs';
 const CONFIG = '/secrets/ceph.conf';
-/** Gets the image as `disk.img`. */
+/** The image appears here as `disk.img`. */
 const DIRECTORY = '/tmp';
-/** The exported file says nothing about the space of its pool, so the caller watches that. */
+/** The exported file does not show the free space of its pool, so the caller checks the space. */
 const NO_RESERVE = String(-(2 ** 52));
-/** A job that has not reached Ceph by then is given up. */
+/** A job that has not reached Ceph within 30 s fails. */
 const SETTINGS = { client_mount_timeout: '30', rbd_blocklist_expire_seconds: '315360000' };
 
 /** An image, or one of its snapshots, and what a job does with it. */
@@ -30,7 +30,6 @@ interface Export {
   readonly words: readonly string[];
 }
 
-/** What to send. */
 export interface Sending extends Pick<Export, 'image' | 'snapshot'> {
   readonly volumeId: string;
   readonly sizeBytes: number;
@@ -56,7 +55,7 @@ export class ImageExports {
     this.#jobs = jobs;
   }
 
-  /** Starts a sender (plugin/roles/transfer.h), and returns its connection. It ends with that, or with the context of the pool. */
+  /** Starts a sender (plugin/roles/transfer.h), and returns its connection. The sender ends when the connection closes, or when the pool's context aborts. */
   async send(pool: RbdPool, { image, isFinal, sizeBytes, snapshot, volumeId }: Sending): Promise<Socket> {
     const words = ['stream', DIRECTORY, 'send', isFinal ? 'final' : 'live', String(sizeBytes)];
     const request = { name: `rbd-send-${volumeId}`, image, snapshot, isWritable: false, words };
@@ -76,8 +75,8 @@ export class ImageExports {
   }
 
   /**
-   * Makes an image equal to the file of a sender. It must have that size already.
-   * @returns the bytes that have travelled
+   * Makes an image equal to the sender's file. The image must already have the file's size.
+   * @returns the number of bytes transferred
    */
   async receive(
     pool: RbdPool,

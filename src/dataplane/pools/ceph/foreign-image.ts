@@ -1,4 +1,7 @@
-/** An RBD image that the plugin has not made, on its way to become a volume. Nothing here writes its data. */
+/**
+ * Checks and adopts an RBD image that the plugin has not created, for an import. Nothing here writes its
+ * data.
+ */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
@@ -70,14 +73,14 @@ export class ForeignImage {
     );
   }
 
-  /** Gives the image its lock, and then the name of the volume's image. */
+  /** Enables the feature exclusive-lock, and then renames the image to the name of the volume's image. */
   async adopt(ctx: Ctx, volumeId: string): Promise<void> {
     if ((await this.#info(ctx))?.features.includes('exclusive-lock') === false)
       await this.#ceph.rbd(ctx, this.#pool, ['feature', 'enable', this.#spec, 'exclusive-lock']);
     await this.#ceph.rbd(ctx, this.#pool, ['rename', this.#spec, imageSpec(this.#pool, imageOf(volumeId))]);
   }
 
-  /** Nobody could delete the volume. */
+  /** With a protected snapshot, nobody could delete the volume later. */
   async #rejectIfProtected(ctx: Ctx): Promise<void> {
     const snapshots = snapshotsShape.parse(await this.#json(ctx, 'snap', 'ls'));
     const found = snapshots.find((snapshot) => String(snapshot.protected) === 'true');

@@ -6,7 +6,7 @@ import { imageOf } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';
 
-/** Unlike the marks of files, these wait while Ceph is completely full. */
+/** Unlike the marks in file pools, these block while Ceph is completely full. */
 export function createMoveMarks(pools: RbdPools, exports: Pick<ImageExports, 'awaitSender'>): MoveMarks {
   return {
     async mark({ pool: name, volumeId }, { node, pool: to, generation }) {

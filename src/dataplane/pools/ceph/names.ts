@@ -18,7 +18,7 @@ import { type Snapshot, SNAPSHOT_KINDS } from '../snapshots.js';
 
 const IMAGE = /^openebs-([^.]+)(?:\.(moved|incoming|draft)|\.(deleted)-(\d+)|\.(private)-([\w-]+))?$/;
 
-/** What an image is to its volume. */
+/** The state of an image, as its name shows it. */
 export type ImageKind = 'live' | 'deleted' | 'moved' | 'incoming' | 'draft' | 'private';
 
 /** An image that belongs to a volume. */
@@ -84,7 +84,7 @@ export function formatSnapshotName(
   return [snapshot.name, ...fields].join(',');
 }
 
-/** Returns null for a snapshot that is no complete one of the plugin. */
+/** Returns null for a snapshot that is incomplete, or that the plugin has not taken. */
 export function parseSnapshot(rbdName: string, sizeBytes: number): RbdSnapshot | null {
   const [name = '', ...fields] = rbdName.split(',');
   const pairs = attempt(() => fields.map((field) => field.split('=').map(decodeURIComponent))) ?? [];

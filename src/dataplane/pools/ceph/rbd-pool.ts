@@ -17,7 +17,10 @@ import { FLAGS_QUERY, flagsOf, fullnessOf } from './client/full.js';
 import { LostDataError } from '../pool.js';
 import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } from './names.js';
 
-/** Whatever the cluster's defaults are. One writer needs the lock, clones need layering, and a move finds the holes with fast-diff. */
+/**
+ * Overrides the defaults of the Ceph cluster. Exclusive writing needs the lock, clones need layering, and a
+ * move finds the holes with fast-diff.
+ */
 const FEATURES = ['--image-feature', 'layering,exclusive-lock,object-map,fast-diff,deep-flatten'];
 const STATE_KEY = 'openebs.state';
 /** plugin/roles/lock.c opens no image with this key. */
@@ -27,16 +30,16 @@ const FENCE = '--rbd-blocklist-expire-seconds=315360000';
 /** For work that grows with the image. A short call comes first, and notices a Ceph that does not answer. */
 const LONG = { timeoutMs: Infinity };
 const USAGE = { timeoutMs: 10_000 };
-/** A change that takes longer may wait for space. */
+/** A change that takes longer may be blocked by a full pool. */
 const SLOW_MS = 3000;
 
 const cutoverShape = z.object({ node: z.string(), generation: z.int() });
 
 const stateShape = z.object({
   generation: z.int().default(1),
-  /** An incoming image has had its last pass. */
+  /** True if an incoming image has received its last pass. */
   isComplete: z.boolean().optional(),
-  /** These count only while the name of the image says that it is deleted, or has moved. */
+  /** `label` is valid only while the image's name says deleted, and `successor` only while it says moved. */
   label: z.string().optional(),
   successor: cutoverShape.extend({ pool: z.string() }).optional(),
   cutover: cutoverShape.optional(),
@@ -44,7 +47,7 @@ const stateShape = z.object({
 
 /** What the plugin keeps in the metadata of an image. */
 export interface ImageState extends z.infer<typeof stateShape> {
-  /** The data is a mixture of two times. Only `setRollingBack` changes this. */
+  /** True while the data is partly old and partly new. Only `setRollingBack` changes this. */
   readonly isRollingBack?: boolean;
 }
 
@@ -149,7 +152,7 @@ export class RbdPool {
     );
     const usage = await unlessAbsent(counting);
     if (usage === null) return null;
-    // Ceph counts what has changed from each snapshot to the next one, so the sum is the most that the data can have.
+    // Ceph counts what has changed from each snapshot to the next one, so the sum is an upper bound for the data.
     const withSnapshotsBytes = usage.images.reduce((sum, one) => sum + one.used_size, 0);
     const sizeBytes = usage.images.at(-1)?.provisioned_size ?? 0;
     return { dataBytes: Math.min(sizeBytes, withSnapshotsBytes), withSnapshotsBytes };
@@ -202,7 +205,10 @@ export class RbdPool {
     else await this.#removeSnapshot(image, args);
   }
 
-  /** `rbd` may delete in a full pool. But it passes the removal to the owner of the lock, who waits, and carries it out much later. */
+  /**
+   * `rbd` can delete in a full pool. But if the image is locked, it forwards the removal to the lock's owner,
+   * which blocks and carries it out much later.
+   */
   async #removeSnapshot(image: string, args: readonly string[]): Promise<void> {
     const [lock] = await Promise.all([this.#lockOf(image), this.requireOwned()]);
     if (lock === undefined) {
@@ -265,7 +271,7 @@ export class RbdPool {
 
   /**
    * Call it before any change of an image: the owner of its lock carries out the change, and a dead one never answers. So this
-   * blocklists an owner that Ceph has not heard of for 30 s, and removes its lock.
+   * blocklists an owner that has not contacted Ceph for 30 s, and removes its lock.
    * @returns the address of the owner if it is alive, otherwise null
    * @throws `unavailable` instead if a host has the volume attached: its writes wait for Ceph, and only a takeover may cut them off
    */
@@ -321,8 +327,8 @@ export class RbdPool {
   }
 
   /**
-   * Runs a change that a full pool holds back without an error.
-   * @throws `unavailable` as soon as it waits for space. As after a timeout, Ceph may still apply it
+   * Runs a change that a full pool would block without an error.
+   * @throws `unavailable` as soon as the change waits for space. As after a timeout, Ceph may still apply it
    */
   async #write(args: readonly string[], options?: CephOptions): Promise<void> {
     const ended = new AbortController();

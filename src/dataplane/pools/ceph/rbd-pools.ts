@@ -9,11 +9,11 @@ import type { Release, Replica } from '../pool.js';
 import type { ImageKind, VolumeImage } from './names.js';
 import { type RbdDeps, RbdPool } from './rbd-pool.js';
 
-/** Lists contain the pools of this host too, which must not wait longer for Ceph. */
+/** A list also covers the pools of this host, so Ceph must not delay it for longer than this. */
 const LIST_MS = 10_000;
 /** Ceph's manager counts the space every few seconds. */
 const RELEASE = { polls: 30, pauseMs: 500 };
-/** Without figures from a manager, nothing is refused or purged for lack of space. */
+/** The size to assume if Ceph's manager reports none. Then nothing is refused or purged for lack of space. */
 const UNKNOWN_BYTES = 2 ** 50;
 
 const usageShape = z.object({
@@ -53,7 +53,7 @@ export class RbdPools {
   /** The pools whose last list has failed, and whether another attempt is in progress. */
   readonly #silent = new Map<string, boolean>();
 
-  /** `life` is the context of the calls that have none. */
+  /** `life` is the context for calls that pass none. */
   constructor(life: Ctx, deps: RbdDeps) {
     this.#life = life;
     this.#deps = deps;
@@ -122,7 +122,7 @@ export class RbdPools {
 
   /** Implements `Pool.awaitRelease`. */
   async awaitRelease(ctx: Ctx, name: string, { before, purgedBytes }: Release): Promise<void> {
-    // Only a pool that is short of space purges more because of old figures.
+    // Waits only if the pool is short of space, because only then would outdated figures cause more purges.
     if (before.freeBytes > 2 * reserveOf(before) || purgedBytes === 0) return;
     for (let poll = 0; poll < RELEASE.polls && !ctx.signal.aborted; poll++) {
       if ((await this.diskOf(name)).freeBytes >= before.freeBytes + purgedBytes) return;

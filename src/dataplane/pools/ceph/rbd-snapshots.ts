@@ -25,7 +25,6 @@ import { findOwn, nextSequence, rollBack } from './rollback.js';
 import { CAPTURE_PREFIX, type Temporaries } from './temporaries.js';
 import { explainMissing, verify } from './verification.js';
 
-/** What snapshots work with. */
 export interface SnapshotParts {
   readonly pools: RbdPools;
   readonly exports: ImageExports;
@@ -35,13 +34,12 @@ export interface SnapshotParts {
 /** `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not matter. */
 export const SNAPSHOT_COST: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 500 };
 
-/** The snapshots in all Ceph pools. */
 export class RbdSnapshots implements Snapshots {
   readonly rollsBackInPlace = true;
   readonly #parts: SnapshotParts;
   /** The tags of the captures, by `keyOf`. */
   readonly #captures = new Map<string, string>();
-  /** By volume ID. Between hosts, the reservation of the volume does the same. */
+  /** By volume ID. Between hosts, the reservation of the volume serves as the lock. */
   readonly #locks = new KeyedMutex();
   /** By volume ID: what the rollbacks that this host has prepared will write. */
   readonly #prepared = new Map<string, { readonly disk: string; readonly bytes: number }>();
@@ -53,12 +51,12 @@ export class RbdSnapshots implements Snapshots {
   async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
     const pool = this.#parts.pools.open(replica.pool, ctx);
     await Promise.all([verify(pool, replica), pool.requireOwned(), pool.rejectIfFull()]);
-    // Here, because writers wait for `capture`.
+    // Done here and not in `capture`, because writers are blocked during a capture.
     await pool.dropDeadWriter(imageOf(replica.volumeId));
     return SNAPSHOT_COST;
   }
 
-  /** Leaves the checks of the image to `commit`, because writers wait. */
+  /** Leaves the checks of the image to `commit`, because writers are blocked during a capture. */
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     const { pools, temporaries } = this.#parts;
     const pool = pools.open(replica.pool, ctx);
@@ -139,13 +137,13 @@ export class RbdSnapshots implements Snapshots {
     await unlessAbsent(pool.snap('rm', image, found.rbdName));
   }
 
-  /** The first question of a rollback. So a full pool is refused here, with the remedies that work in Ceph. */
+  /** A rollback calls this first. So it rejects a full pool here, with the remedies that work in Ceph. */
   async exchangeClaim(ctx: Ctx, { pool }: ReplicaKey): Promise<null> {
     await this.#parts.pools.open(pool, ctx).rejectIfFull();
     return null;
   }
 
-  /** Ceph rolls back in place, so there is nothing to build. But if it becomes full meanwhile, all its writers wait. */
+  /** Ceph rolls back in place, so there is nothing to build. This only checks the space: if Ceph became full during the rollback, all its writers would block. */
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string): Promise<void> {
     const { pools } = this.#parts;
     const pool = pools.open(replica.pool, ctx);

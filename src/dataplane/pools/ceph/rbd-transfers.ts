@@ -1,6 +1,6 @@
 /**
- * The transfers of a Ceph pool. One incoming image gets the data of one snapshot after the other, and is snapshotted; then it gets the live
- * data. So only their differences travel and take space.
+ * The transfers of a Ceph pool. The incoming image receives each snapshot in turn, and Ceph takes a snapshot
+ * after each. The live data comes last. So only the differences are transferred and take space.
  */
 import type { Duplex } from 'node:stream';
 import type { Ctx } from '../../../context.js';
@@ -29,7 +29,6 @@ import { type RbdPools, rejectThick } from './rbd-pools.js';
 import { CAPTURE_PREFIX } from './temporaries.js';
 import { verify } from './verification.js';
 
-/** What transfers work with. */
 export interface TransferParts {
   readonly pools: RbdPools;
   readonly exports: ImageExports;
@@ -40,7 +39,6 @@ const CHECK_MS = 2000;
 /** Each call to a pool has its own time limit. */
 const NEVER = new AbortController().signal;
 
-/** The transfers from and into all Ceph pools. */
 export class RbdTransfers implements Transfers {
   readonly #parts: TransferParts;
   /** By volume ID. */
@@ -195,7 +193,10 @@ class Reception {
     await pool.setState(this.#image, { generation: 1 });
   }
 
-  /** Between the parts, no lock protects the image. A repeated pass brings what is missing. */
+  /**
+   * No lock protects the image between two parts. If snapshots are missing, a repeated pass transfers them
+   * again.
+   */
   async #complete(generation: number): Promise<void> {
     const pool = this.#pool;
     if ((await pool.snapshots(this.#image)).length < this.#pass.offer.snapshots.length)

@@ -1,9 +1,9 @@
 /**
- * Returns an image to one of its snapshots. Ceph does that in place, object by object. So the replaced data becomes a snapshot first,
- * and the image gets no writer from then until the end.
- *
- * A host may be suspended at any point, and wake after another one has repeated the rollback. It must not overwrite what containers have
- * written since. So the source has a name of its own during each rollback, and no such name is left when the image gets a writer again.
+ * Rolls an image back to one of its snapshots. Ceph does that in place, object by object. So the replaced
+ * data becomes a snapshot first, and the image accepts no writer from then until the end.
+ * A host may be suspended at any point, and wake after another host has repeated the rollback. It must not
+ * overwrite what containers have written since. So each rollback gives the source snapshot a unique name, and
+ * all such names are removed before the image accepts writers again.
  */
 import { failPoint } from '../../../lib/fail-points.js';
 import { type Rollback, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
@@ -13,7 +13,7 @@ import { formatSnapshotName, imageOf, type RbdSnapshot } from './names.js';
 import type { ImageState, RbdPool } from './rbd-pool.js';
 import { findImage } from './verification.js';
 
-/** Ends the name of the source, followed by the ID of the operation. */
+/** Appended to the name of the source snapshot, followed by the ID of the operation. */
 const TAG = ',rollback=';
 
 /**
@@ -65,7 +65,10 @@ async function keep(
   await pool.snap('create', image, formatSnapshotName({ ...label, allocatedBytes }, replaces));
 }
 
-/** Keeps writers away, and returns the name that the source has for this rollback alone. */
+/**
+ * Closes the image to writers, and gives the source snapshot a name that only this rollback uses. Returns
+ * that name.
+ */
 async function begin(
   pool: RbdPool,
   image: string,
@@ -87,7 +90,7 @@ async function begin(
   return tagged;
 }
 
-/** Lets writers have the image again. */
+/** Removes the rollback tags from the snapshots, and opens the image to writers again. */
 async function end(pool: RbdPool, image: string): Promise<void> {
   for (const { rbdName } of await pool.snapshots(image))
     if (rbdName.includes(TAG)) await pool.renameSnapshot(image, rbdName, withoutTag(rbdName));

@@ -7,7 +7,7 @@ import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 export const CAPTURE_PREFIX = 'openebs-capture-';
 
 const HOUR_MS = 60 * 60_000;
-/** Another host may still need what it has made. After this time, that host is lost. */
+/** Another host may still use its captures and private copies. After this time, they count as abandoned. */
 const ABANDONED_MS = 7 * 24 * HOUR_MS;
 
 /** Hands out tags. A tag has the form HOST-TIME-RANDOM. */
@@ -21,7 +21,7 @@ export class Temporaries {
     this.#host = createHash('sha256').update(node).digest('hex').slice(0, 12);
   }
 
-  /** No sweep deletes what has the new tag until `release`. */
+  /** Sweeps keep the capture or copy with this tag until `release`. */
   newTag(): string {
     const tag = `${this.#host}-${String(Date.now())}-${randomBytes(4).toString('hex')}`;
     this.#inUse.add(tag);
@@ -32,7 +32,7 @@ export class Temporaries {
     this.#inUse.delete(tag);
   }
 
-  /** Deletes the orphaned captures of a volume, and the orphaned private copies of its pool. Looks at most once an hour. */
+  /** Deletes the orphaned captures of a volume, and the orphaned private copies of its pool. Runs at most once an hour. */
   async sweep(pool: RbdPool, volumeId: string): Promise<void> {
     const image = imageOf(volumeId);
     await this.#hourly(volumeId, async () => {

@@ -28,7 +28,7 @@ export class RbdTrash {
     const images = await pool.images();
     if (!images.some(({ name }) => name === image)) return;
     await pool.requireOwned();
-    // The new name needs a new object, for which a full Ceph would wait.
+    // The rename creates an object, which would block in a full Ceph.
     await pool.rejectIfFull();
     await pool.requireUnused(image);
     await pool.setState(image, { ...(await pool.stateOf(image)), label });

@@ -20,7 +20,6 @@ import { type PoolPaths, probePool } from './pool-probe.js';
 import { BTRFS_MAGIC, onPool, XFS_MAGIC } from './pool-directory.js';
 import { allocatedBytesOf } from './usage.js';
 
-/** What the claims need from the host. */
 export interface FileClaimsOptions {
   readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'countBlocks' | 'unshareSingleBlocks'>;
@@ -37,7 +36,6 @@ const AT_ONCE = 4;
 /** Each call to a pool has its own time limit. */
 const NEVER = new AbortController().signal;
 
-/** The claims on the pools of this host. */
 export class FileClaims implements Claims {
   readonly #options: FileClaimsOptions;
   /** By pool and volume: an earlier count must not replace a later one. */
@@ -48,7 +46,7 @@ export class FileClaims implements Claims {
   }
 
   async recount(pool: string): Promise<void> {
-    // The checks of the volumes report a pool that cannot be read.
+    // Ignores errors, because the volume checks report a pool that cannot be read.
     await this.#recount(pool).catch(() => undefined);
   }
 
@@ -88,7 +86,10 @@ export class FileClaims implements Claims {
     });
   }
 
-  /** The snapshots count too, in case the pool has come from another host. */
+  /**
+   * A replica with snapshots is counted even without a marker, because the pool may have come from another
+   * host.
+   */
   async #isCounted(replica: ReplicaKey): Promise<boolean> {
     const { paths } = this.#options;
     if (await exists(this.#markerOf(replica))) return true;
@@ -155,7 +156,10 @@ export class FileClaims implements Claims {
     await note().catch(() => undefined);
   }
 
-  /** Leaves out the blocks that a purge would not free. Otherwise the trash would purge older volumes in vain. */
+  /**
+   * Subtracts the shared blocks, which a purge would not free. Otherwise the trash would purge older volumes
+   * without gaining space.
+   */
   async withoutShared(data: TrashedReplica): Promise<TrashedReplica> {
     const sharedBytes = Number(await readFile(this.#markerOf(data), 'utf8').catch(() => '')) || 0;
     return { ...data, allocatedBytes: Math.max(0, data.allocatedBytes - sharedBytes) };

@@ -20,7 +20,6 @@ import { findData } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
 import { headOf } from './usage.js';
 
-/** What a clone is made with. */
 export interface CloneParts {
   readonly paths: PoolPaths;
   readonly staging: StagingArea;
@@ -54,7 +53,8 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
   const file = path.join(directory, BACKING_FILE);
   await check?.(await readFromPool(pool, () => headOf(file)));
   await createReplicaDirectory(ctx, paths, replica);
-  // Data may have come back from the trash during the copy. From now on it cannot, because the directory exists.
+  // Data may have been restored from the trash during the copy. From now on that is impossible, because the
+  // directory exists.
   if ((await readBackingSize(paths, replica)) !== null) return;
   await failPoint('before clone rename');
   await writeToPool(paths, pool, () => rename(file, paths.view(backingFile(paths, replica))));

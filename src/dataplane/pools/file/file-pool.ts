@@ -67,7 +67,6 @@ export interface FilePoolOptions {
     SnapshotMounter;
 }
 
-/** Creates the kind of the pools in the state directory of this host. */
 export function createFilePools(options: FilePoolOptions): PoolKind {
   const { mounter, paths } = options;
   const claims = new FileClaims(options);
@@ -81,7 +80,7 @@ export function createFilePools(options: FilePoolOptions): PoolKind {
   return { names: () => readPoolNames(paths), of: (name) => createFilePool(name, options, parts) };
 }
 
-/** They keep locks and unfinished work in memory, so all pools share them. */
+/** These objects keep locks and unfinished work in memory, so all pools share them. */
 interface Parts {
   readonly claims: FileClaims;
   readonly snapshots: FileSnapshots;
@@ -100,7 +99,7 @@ function createFilePool(name: string, options: FilePoolOptions, parts: Parts): P
     requireData: () => requireData(paths, name),
     requireDisk: () => requireDisk(paths, name),
     requireSpace: () => requireSpace(paths, name),
-    // Whether its file system can reserve space shows only in the attempt.
+    // Only an attempt shows whether the file system can reserve space.
     rejectUnsupported: () => undefined,
     sharesBlocks: () => snapshots.sharesBlocks(name),
     estimateSnapshot: (dataBytes) => snapshots.estimateIn(name, dataBytes),
@@ -117,7 +116,7 @@ function createFilePool(name: string, options: FilePoolOptions, parts: Parts): P
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));
-      // After mkfs, which takes a file with blocks for one that has data.
+      // Allocates after mkfs, because `makeBeforeFirstMount` skips a file that already has blocks.
       if (replica.isThick) await allocateBacking(ctx, paths, replica);
       return isFormatted;
     },
@@ -128,7 +127,8 @@ function createFilePool(name: string, options: FilePoolOptions, parts: Parts): P
     grow: (ctx, replica, sizeBytes) => grow(ctx, options, replica, sizeBytes),
     verify: (replica) => verify(paths, replica),
     maintain(ctx, replica) {
-      // In the background, because it can take long. Before the checks, because the remains may be what fills the pool.
+      // Runs in the background, because it can take long. Starts before the checks, because leftovers may be
+      // what fills the pool.
       void snapshots.tidy(ctx, replica);
       return maintain(ctx, options, replica);
     },

@@ -39,15 +39,20 @@ export interface FileProtection {
   guard(ctx: Ctx, volume: string, replica: ReplicaKey | null): Promise<void>;
   /** True if the device with `openFile` uses the backing file through its second name, so that writes to the first are foreign. */
   isUsedBy(replica: ReplicaKey, openFile?: string): Promise<boolean>;
-  /** Refuses the next user, because the backing file lacks the writes that containers have made to `openFile`. */
+  /**
+   * Marks the backing file so that its next user is refused: it lacks the writes that containers have made to
+   * `openFile`.
+   */
   markOutdated(replica: ReplicaKey, openFile: string): Promise<void>;
-  /** Refuses the next user, because another program has written to the backing file while containers used it. */
+  /**
+   * Marks the backing file so that its next user is refused: another program has written to it while
+   * containers used it.
+   */
   markOverwritten(replica: ReplicaKey): Promise<void>;
   /** Removes the second name of the backing file if a crash has left it behind. Nobody may use the volume. */
   removeSecondName(replica: ReplicaKey): Promise<void>;
 }
 
-/** Creates the protection for the backing files in the pools of this host. */
 export function createFileProtection(
   paths: PoolPaths,
   mounter: Pick<Mounter, 'fileOf' | 'guard'>,

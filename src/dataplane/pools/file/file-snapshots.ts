@@ -56,16 +56,15 @@ interface Capture extends Staged {
   readonly copy: Copy;
 }
 
-/** What a capture takes even for an empty file. */
+/** The duration of a capture of an empty file. */
 const LEAST_HOLD_MS = 20;
 /** Measured: 20 on a busy host, 100 on an idle one. */
 const SHARED_EXTENTS_PER_MS = 40;
-/** Assumed until a pool has shown its speed: 200 MB/s. */
+/** The speed to assume until a copy in the pool has been measured: 200 MB/s. */
 const COPIED_BYTES_PER_MS = 200_000;
 /** A smaller copy says little about the speed of its disk. */
 const LEAST_MEASURED_BYTES = 64 * 2 ** 20;
 
-/** The snapshots in the pools of this host. */
 export class FileSnapshots implements Snapshots {
   readonly rollsBackInPlace = false;
   readonly #parts: Parts;
@@ -74,9 +73,12 @@ export class FileSnapshots implements Snapshots {
   readonly #captures = new StagedItems<Capture>();
   /** One change of the snapshots of a volume at a time. */
   readonly #locks = new KeyedMutex();
-  /** By the directory of a snapshot. An exchange waits for clones: they would copy what containers write afterwards. */
+  /**
+   * By the directory of a snapshot. An exchange waits for running clones of the snapshot, because they would
+   * otherwise copy what containers write afterwards.
+   */
   readonly #readers = new KeyedMutex();
-  /** IDs of the volumes that have no remains of a rollback, as far as this process knows. */
+  /** IDs of the volumes that have no leftovers of a rollback, as far as this process knows. */
   readonly #tidied = new Set<string>();
   /** Pool -> bytes per ms of its last large copy. */
   readonly #speeds = new Map<string, number>();
@@ -164,7 +166,10 @@ export class FileSnapshots implements Snapshots {
     });
   }
 
-  /** The writers of a thick replica have waited only for the reflink. Its snapshot is a copy of that. */
+  /**
+   * Copies the reflink of a thick replica into its snapshot. So its writers were blocked only for the
+   * reflink.
+   */
   async #publishCopy(ctx: Ctx, replica: Replica, shared: Draft): Promise<Snapshot> {
     const { paths, staging } = this.#parts;
     await using stagingDirectory = await staging.open(replica);
@@ -247,7 +252,9 @@ export class FileSnapshots implements Snapshots {
     await this.#readers.run(directoryOf(this.#parts.paths, source.origin, source.name), ctx.signal, work);
   }
 
-  /** Frees the space that a crash has left taken, for a replica and in its pool. Reads the pool only once. Never rejects. */
+  /**
+   * Deletes the leftovers of a crash, for a replica and in its pool. Reads the pool only once. Never rejects.
+   */
   async tidy(ctx: Ctx, replica: ReplicaKey): Promise<void> {
     const { paths, staging } = this.#parts;
     const { pool, volumeId } = replica;

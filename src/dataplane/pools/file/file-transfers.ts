@@ -1,6 +1,7 @@
 /**
- * The transfers of a file pool. The snapshots travel first, the oldest first, and then the live data. Each file starts as a copy of
- * the one before it, so only their differences travel, and the rest stays shared if the pool can share blocks.
+ * The transfers of a file pool. The snapshots are sent first, the oldest first, and then the live data. Each
+ * file starts as a copy of the one before it. So only the differences are sent, and the rest stays shared if
+ * the pool can share blocks.
  */
 import type { Stats } from 'node:fs';
 import { lstat, rename, rm } from 'node:fs/promises';
@@ -41,7 +42,6 @@ import { findInTrash } from './trash.js';
 import { verify } from './verification.js';
 import type { StagingArea } from './staging.js';
 
-/** What transfers work with. */
 export interface TransferParts {
   readonly paths: PoolPaths;
   readonly mounter: SnapshotMounter;
@@ -52,7 +52,6 @@ export interface TransferParts {
 /** Each call to a pool has its own time limit. */
 const NEVER = new AbortController().signal;
 
-/** The transfers from and into the pools of this host. */
 export class FileTransfers implements Transfers {
   readonly #parts: TransferParts;
   /** By pool and volume. */
@@ -83,7 +82,8 @@ export class FileTransfers implements Transfers {
     const file = snapshot === undefined ? live : (await findData(paths, replica, snapshot)).file;
     const isFinal = finalGeneration !== undefined;
     if (isFinal) {
-      // The sender takes the lock again. This one also finds programs that write without it.
+      // The sender locks the file again. This lock also detects programs that write to the file without
+      // locking it.
       await (await mounter.lockFile(ctx, live))[Symbol.asyncDispose]();
       const found = await this.#stateOf(replica);
       if (found.sizeBytes !== sizeBytes || found.generation !== finalGeneration) throw outdatedOffer();
@@ -167,7 +167,7 @@ class Reception {
     const { sizeBytes, dataBytes } = offer;
     if ((await this.#files.hasReplica()) || (await findInTrash(paths, this.#destination)) !== null)
       throw occupiedPool(pool);
-    // A pool without volumes has no other occasion for that.
+    // Sweeps here, because nothing else sweeps a pool without volumes.
     await staging.sweep(pool);
     await this.#files.beginPass(this.#ctx);
     await this.#dropOtherSnapshots();
@@ -242,22 +242,23 @@ class Reception {
     await copy.synced(this.#ctx);
     const move = (name: string, from: string) => rename(path.join(from, name), path.join(destination, name));
     const takeOver = async () => {
-      // They would describe a file that somebody has deleted.
+      // Existing digests would describe a file that somebody has deleted.
       await rm(path.join(destination, DIGESTS_FILE), { force: true });
       await syncPath(destination);
       await move(BACKING_FILE, directory);
       await syncPath(destination);
-      // Shared blocks were read back already. Without digests the keeper reads the file, and so it also checks a copy.
+      // Shared blocks were already read back, so their digests stay valid. A real copy gets no digests, so
+      // the keeper reads it and thereby verifies it.
       if (copy.isShared) await unlessMissing(move(DIGESTS_FILE, previous));
     };
     await writeToPool(paths, pool, takeOver, 'sync');
   }
 }
 
-/** Where a part goes. */
+/** The destination of a part. */
 interface Place {
   readonly directory: string;
-  /** What it counts in the progress. */
+  /** The part's share of the total progress. */
   readonly dataBytes: number;
   readonly isThick: boolean;
 }

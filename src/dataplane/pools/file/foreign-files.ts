@@ -1,4 +1,7 @@
-/** Finds what users have put among the files of a replica. A move would not take it along, and would delete it with the old data. */
+/**
+ * Finds files that users have put among those of a replica. A move would not transfer them, and would delete
+ * them with the old data.
+ */
 import { lstat, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';

@@ -1,6 +1,7 @@
 /**
- * The generation of a replica, in a file beside its data. To change the data on purpose: change it, call `raiseGeneration`, and record
- * the result, in this order. After a crash between two of these steps the records are behind, which does no harm.
+ * The generation of a replica is stored in a file beside its data. A deliberate change has three steps, in
+ * this order: change the data, call `raiseGeneration`, and record the result. After a crash between two steps
+ * the records are behind, which does no harm.
  */
 import { writeFile } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';
@@ -33,8 +34,9 @@ export async function readGeneration(paths: HostPaths, replica: ReplicaKey): Pro
 }
 
 /**
- * Returns the generation that the records may take over. Ignores an absurd one, which a target can write: its successor could have too
- * many digits for the file, and the data would be behind its record for ever.
+ * Returns the generation to copy into the records. Ignores an implausibly high one, which a target can write:
+ * the next generation could have too many digits for the file, and the data would then be behind its record
+ * for ever.
  */
 export async function readPlausibleGeneration(paths: HostPaths, replica: Replica): Promise<number> {
   const found = await onPool(replica.pool, () => readGeneration(paths, replica));
@@ -64,8 +66,8 @@ export async function raiseGeneration(paths: PoolPaths, replica: Replica): Promi
 }
 
 /**
- * Checks that the data is no copy from before a change that the records know.
- * @throws `conflict` with the way to use it anyway
+ * Checks that the data is not a copy from before a recorded change.
+ * @throws `conflict` that explains how to use the copy anyway
  */
 export async function rejectEarlierGeneration(paths: HostPaths, replica: Replica): Promise<void> {
   const found = await onPool(replica.pool, () => readGeneration(paths, replica));

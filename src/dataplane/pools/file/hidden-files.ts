@@ -29,13 +29,12 @@ export interface HiddenFile extends ReplicaKey {
   readonly mountpoint: string;
 }
 
-/** A backing file in use whose writes the next boot would not find. */
+/** A backing file in use whose writes would be lost at the next boot. */
 export interface LostWrites extends Omit<HiddenFile, 'mountpoint'> {
   /** Null: no mount hides it, but the image of its pool was moved. */
   readonly mountpoint: string | null;
 }
 
-/** What is needed to find hidden files. */
 export interface HiddenFilesDeps extends Pick<Mounter, 'watchMounts'> {
   readonly paths: HostPaths;
   readonly hostMounts: HostMounts;
@@ -58,7 +57,6 @@ const shape = z.array(
   z.object({ pool: z.string(), volumeId: z.string(), identity: z.string(), mountpoint: z.string() }),
 );
 
-/** Knows the hidden files of this host. */
 export class HiddenFiles {
   readonly #life: Ctx;
   readonly #deps: HiddenFilesDeps;
@@ -67,7 +65,7 @@ export class HiddenFiles {
   readonly #hidden: Map<string, HiddenFile>;
   /** By pool, so that a disk that hangs delays no other pool. */
   readonly #searches = new Map<string, Search>();
-  /** Pools with a moved image, of which the listener has heard. */
+  /** The pools with a moved image that were already reported to the listener. */
   readonly #moved = new Set<string>();
   #isWatching = false;
   #listener: (volumeId: string) => void = () => undefined;
@@ -185,7 +183,7 @@ export class HiddenFiles {
   }
 
   async #search(pool: string, earlier: Search | undefined): Promise<void> {
-    // Its results are older, so they must not arrive later.
+    // Waits for the earlier search, so that its older results cannot overwrite these.
     await earlier?.done.catch(() => undefined);
     for (const file of this.#hiddenIn(pool)) await this.#check(file, file.identity);
     const used = this.#deps.usedReplicas().filter((replica) => replica.pool === pool);

@@ -27,11 +27,11 @@ import { onPool, identify } from './pool-directory.js';
 
 const USED_FILE = /^used-(\d+)\.img$/;
 /**
- * Lies beside a backing file that took the place of another one while containers used that one, for example because the pool's disk
- * was replaced with a copy.
+ * The marker beside a backing file that replaced another file while containers used that one, for example
+ * because the pool's disk was replaced with a copy.
  */
 const OUTDATED = 'outdated';
-/** Lies beside a backing file into which another program has written while containers used it. */
+/** The marker beside a backing file into which another program has written while containers used it. */
 const OVERWRITTEN = 'overwritten';
 /** Identity of a backing file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
 const lastChanges = new Map<string, number>();
@@ -147,8 +147,9 @@ export function releaseFile(
 }
 
 /**
- * Makes the next user see that disk.img lacks the last writes. Called long before these containers stop, because a power failure can
- * stop them. `openFile`: identifies the file that they use; empty: a deleted one.
+ * Marks disk.img as lacking the last writes, so that its next user is refused. Call it while the containers
+ * still run, because a power failure could stop them at any time.
+ * @param openFile identifies the file that they use; empty for a deleted one
  */
 export async function markOutdated(
   paths: PoolPaths,
@@ -226,7 +227,10 @@ export async function holdForTarget(paths: PoolPaths, replica: ReplicaKey): Prom
   return path.basename(await holdFile(paths, replica));
 }
 
-/** Returns the name of the file that an initiator has written to. It must never get another one, even if its own is missing. */
+/**
+ * Returns the name of the file that an initiator has written to. The initiator must never get another file,
+ * even if this one is missing.
+ */
 export async function findUsedName(
   paths: PoolPaths,
   replica: ReplicaKey,
@@ -252,7 +256,10 @@ export async function hasLostFile(
   return inodeOf(identity) !== inode && inodeOf(await onPool(replica.pool, () => identify(used))) !== inode;
 }
 
-/** Refuses the next user if disk.img lacks the last writes of an initiator that has lost its file. A complete copy has them. */
+/**
+ * Marks disk.img as outdated if it lacks the last writes of an initiator that has lost its file. A complete
+ * copy has those writes, and is not marked.
+ */
 export async function markIfOlder(paths: PoolPaths, replica: ReplicaKey, last: LastUse): Promise<void> {
   const isCurrent = (found: BigIntStats) => isAsLeft(found, last) || hasChangedLater(found, last);
   if (isCurrent(await statBacking(paths, replica))) return;
@@ -272,8 +279,9 @@ function statBacking(paths: HostPaths, replica: ReplicaKey): Promise<BigIntStats
 }
 
 /**
- * The time of a copy proves something only if the copy has kept that of its original, and then it is earlier than its birth.
- * Otherwise it is the time of copying, which even an old backup can share with the last write to a busy volume.
+ * Compares the modification time with the recorded one. For a copy, that proves something only if the copy
+ * has preserved the original's time, which is then earlier than the copy's birth time. Otherwise it is the
+ * time of copying, and even for an old backup that can equal the last write to a busy volume.
  */
 function isAsLeft(found: BigIntStats, last: LastUse): boolean {
   const hasKeptTime = found.birthtimeNs === 0n || found.birthtimeNs > found.mtimeNs;
@@ -308,7 +316,7 @@ export async function removeSecondName(paths: PoolPaths, volume: ReplicaKey): Pr
 /** Whether disk.img (`identity`) lacks the writes to `lastFile`, and no second name shows that. */
 async function isOutdated(file: string, lastFile: string, identity: string): Promise<boolean> {
   if ((await identify(usedName(file, lastFile))) === lastFile) return false;
-  // Somebody has just given the file in use its name back.
+  // Somebody has just linked the file in use to disk.img again.
   if (lastFile === '' && (await identify(usedName(file, identity))) === identity) return false;
   return !(await hasReturned(file, lastFile, identity));
 }

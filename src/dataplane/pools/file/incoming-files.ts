@@ -4,7 +4,7 @@
  *   data/            becomes the directory of the replica. It has the file `generation` only after a complete last pass
  *   snapshots/NAME/  becomes the directory of a snapshot. It has its description only when its data is complete
  *
- * `data` is the first to be made and the first to be adopted. So a directory without it is empty, or belongs to a replica that exists.
+ * `data` is created first and adopted first. So a directory without it is empty, or belongs to a replica that exists.
  */
 import { lstat, mkdir, readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -30,7 +30,10 @@ import {
 import { eraseSnapshots, moveAside } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
 
-/** Lies beside the file that was received last, and saves the next pass from reading that file (plugin/roles/transfer.h). */
+/**
+ * Stored beside the file that was received last, so that the next pass need not read that file
+ * (plugin/roles/transfer.h).
+ */
 export const DIGESTS_FILE = 'digests';
 
 /** The directories of one incoming replica. All paths are those of the plugin. */
@@ -52,7 +55,6 @@ export class IncomingFiles {
     this.#generation = path.join(this.data, path.basename(generationFile(paths, replica)));
   }
 
-  /** Returns the directory of a snapshot. */
   directoryOf(name: string): string {
     return path.join(this.#snapshots, parseSnapshotName(name));
   }
@@ -80,7 +82,10 @@ export class IncomingFiles {
     return (await this.#read(() => unlessMissing(readdir(this.#snapshots)))) ?? [];
   }
 
-  /** Says whether the directory with the name of a snapshot has all of it, a part of any snapshot, or a complete other one. */
+  /**
+   * Says what the directory with this snapshot's name contains: the complete snapshot, incomplete data, or
+   * another complete snapshot.
+   */
   async stateOf(wanted: Snapshot): Promise<'complete' | 'incomplete' | 'other'> {
     const found = await this.#read(() => readDescription(this.directoryOf(wanted.name)));
     forgetDescriptions(this.#snapshots, new Set());
@@ -119,7 +124,7 @@ export class IncomingFiles {
   async #adoptData(staging: StagingArea): Promise<void> {
     const [paths, replica] = [this.#paths, this.#replica];
     if (await this.hasReplica()) throw occupiedPool(replica.pool);
-    // They belong to data that somebody has deleted by hand.
+    // Existing snapshots belong to data that somebody has deleted by hand.
     await eraseSnapshots(paths, replica, staging);
     const snapshots = (await this.snapshotNames()).map((name) => this.directoryOf(name));
     await this.#write(async () => {
@@ -133,7 +138,10 @@ export class IncomingFiles {
     });
   }
 
-  /** Deletes all that was received. If the data was adopted already, its snapshots follow it instead. */
+  /**
+   * Deletes all that was received. If the data was already adopted, this adopts its snapshots instead of
+   * deleting them.
+   */
   async discard(): Promise<void> {
     const names = (await this.#has(this.data)) ? [] : await this.snapshotNames();
     const adopted = this.#paths.view(snapshotsDirectory(this.#paths, this.#replica));
@@ -158,7 +166,7 @@ export class IncomingFiles {
     return ((await this.#read(() => unlessMissing(readdir(directory)))) ?? []).length > 0;
   }
 
-  /** @param first what must go before the rest, if the pool is too full for a rename */
+  /** @param first the directories to erase first, if the pool is too full for a rename */
   async #erase(directory: string, first: readonly string[] = []): Promise<void> {
     const [paths, { pool }] = [this.#paths, this.#replica];
     const eraseInPlace = async () => {
@@ -170,7 +178,7 @@ export class IncomingFiles {
     await eraseDirectory(paths, pool, await moveAside(paths, this.#replica, directory, eraseInPlace));
   }
 
-  /** Fails if the disk does not tell: a wrong answer could discard the only copy of the data. */
+  /** Throws if the check fails, because a wrong answer could discard the only copy of the data. */
   async #has(file: string): Promise<boolean> {
     return (await this.#read(() => unlessMissing(lstat(file)))) !== null;
   }

@@ -27,7 +27,7 @@ export interface CopyRequest {
   readonly progress?: Progress;
 }
 
-/** A new file with the content of another one, which may change again now. */
+/** A finished copy. Its source may change again now. */
 export interface Copy {
   readonly isShared: boolean;
   /** Waits until the new file is on the disk. */
@@ -94,7 +94,7 @@ export interface Job {
   readonly socket: Socket;
 }
 
-/** Waits for a step of a copy without a time limit, but not for a disk that has stopped. */
+/** Waits for a step of a copy without a time limit, but fails if the disk stops answering. */
 export async function whileDiskAnswers<T>({ signal }: Ctx, job: Job, step: Promise<T>): Promise<T> {
   const { paths, pool, socket } = job;
   const stopped = Promise.withResolvers<never>();

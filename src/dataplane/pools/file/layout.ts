@@ -10,7 +10,6 @@ import { VOLUME_ID } from '../../volume-id.js';
 import type { MovedReplica } from '../move-marks.js';
 import type { ReplicaKey, TrashedReplica } from '../pool.js';
 
-/** The name of the backing file in the directory of its replica. */
 export const BACKING_FILE = 'disk.img';
 
 /**
@@ -67,7 +66,7 @@ export function volumeOfSnapshots(name: string): string | null {
   return SNAPSHOTS_NAME.exec(name)?.[1] ?? null;
 }
 
-/** The directory with what a pool has received of a volume that moves there (incoming-files.ts). */
+/** The directory that receives a volume which is moving into the pool (incoming-files.ts). */
 export function incomingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
   return inPool(paths, { pool, volumeId }, `incoming-${volumeId}`);
 }

@@ -42,7 +42,10 @@ export class PoolLedger {
     this.#counts.delete(volumeId);
   }
 
-  /** Returns the function that records the result. That does nothing if a claim has ended meanwhile, because the result is older. */
+  /**
+   * Starts a count, and returns the function that records its result. That function does nothing if a claim
+   * has ended meanwhile, because the result is outdated then.
+   */
   beginCount(volumeId: string): (sharedBytes: number) => void {
     const before = this.#counts.get(volumeId);
     return (sharedBytes) => {
@@ -50,7 +53,6 @@ export class PoolLedger {
     };
   }
 
-  /** Adds a claim. */
   add(volumeId: string, bytes: ClaimedBytes): Claim {
     const claim: OpenClaim = { ...bytes, volumeId, copiedBytes: 0 };
     this.#open.add(claim);

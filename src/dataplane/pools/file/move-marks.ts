@@ -26,7 +26,6 @@ const MAX_CUTOVER_BYTES = 1024;
 
 const cutoverShape = z.object({ node: z.string(), generation: z.int().positive() });
 
-/** Creates the marks for the pools of this host. */
 export function createMoveMarks(
   paths: PoolPaths,
   claims: Pick<FileClaims, 'drop' | 'forget' | 'recount'>,
@@ -71,7 +70,10 @@ export async function rejectMoved(paths: HostPaths, replica: ReplicaKey): Promis
     throw movedAway(`mv ${movedDirectory(paths, moved)} ${backingDirectory(paths, replica)}`);
 }
 
-/** Deletes a marked replica (`MoveMarks.delete`). The snapshots go first, because only the mark shows that they are due. */
+/**
+ * Deletes a marked replica (`MoveMarks.delete`). Deletes the snapshots first, because after a crash only the
+ * mark shows that they must be deleted.
+ */
 export async function deleteMoved(
   paths: PoolPaths,
   replica: ReplicaKey,
@@ -96,7 +98,10 @@ export async function listMoved(paths: HostPaths, pool: string): Promise<MovedRe
   return (names ?? []).flatMap((name) => parseMovedName(pool, name) ?? []);
 }
 
-/** The generation comes first, because only the mark shows that it is due. */
+/**
+ * Writes the generation before the rename, because after a crash only the mark shows that this work is
+ * unfinished.
+ */
 async function unmark(paths: PoolPaths, replica: Replica): Promise<void> {
   const moved = await findMoved(paths, replica);
   if (moved === null) return;

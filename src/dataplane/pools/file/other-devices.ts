@@ -15,17 +15,17 @@ import { identifyBacking, readBackingSize } from './identity.js';
 import { backingFile } from './layout.js';
 
 interface LoopFile {
-  /** As the program that has made the device saw it. */
+  /** The path, as seen by the program that created the device. */
   readonly file: string;
   readonly bytes: number;
-  /** Of its file, once somebody has asked. Undefined if the kernel does not tell. */
+  /** The identity of its file, read on first use. Resolves to undefined if the kernel does not report it. */
   identity?: Promise<string | undefined>;
 }
 
 const BLOCK_DEVICES = '/sys/block';
 /** Part of the path of an initiator's file (Initiator.pm). */
 const EXPORT = '/lun-';
-/** The check of many volumes reads the list of devices, and asks for their files, only once. */
+/** How long the list of devices is cached, so that a check of many volumes reads it only once. */
 const VALID_MS = 1000;
 let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile> } = {
   atMs: -Infinity,
@@ -36,12 +36,11 @@ let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile
 export const GUARD_BYTES = 4096;
 
 /**
- * Keeps users from mounting a backing file that a target serves.
- *
- * mount(8) refuses a file of which another loop device has a part. The device of direct access has that effect. While a target serves
- * the file, a guard has it: a read-only device with the first block. It ends with this process.
- *
- * Returns a function that sets the guard of a volume. `find` returns its file; null: it needs no guard.
+ * Prevents users from mounting a backing file that a target serves. mount(8) refuses a file if another loop
+ * device covers a part of it. With direct access, the volume's own device does that. While a target serves
+ * the file, a guard does: a read-only loop device on the first block. It disappears when this process ends.
+ * Returns a function that sets the guard of a volume. Its argument `find` returns the volume's file, or null
+ * if the volume needs no guard.
  */
 export function createGuards(mounter: Pick<Mounter, 'guard'>) {
   const guards = new Map<string, { readonly identity: string; readonly handle: FileHandle }>();
@@ -96,8 +95,9 @@ export async function findOtherDevice(
   if (isFresh || performance.now() - known.atMs > VALID_MS)
     known = { atMs: performance.now(), files: listFiles() };
   for (const [device, loop] of known.files) {
-    // The numbers of the file decide, but they cost a process, which waits if the disk of that file does. The file has any path if it was
-    // reached through a link, a bind mount or a container.
+    // Only the file's device and inode numbers are proof, but reading them starts a process, which hangs if
+    // the file's disk does. So this first selects candidates. The size counts too, because a link, a bind
+    // mount or a container can give the file any path.
     const mayBeIt =
       loop.file.includes(`/${volumeId}/`) || (loop.bytes === bytes && !loop.file.includes(EXPORT));
     if (!mayBeIt) continue;

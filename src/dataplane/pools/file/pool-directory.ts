@@ -32,11 +32,11 @@ export async function identify(file: string): Promise<string | null> {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw AppError.from(reason, 'unavailable', `cannot check the backing file ${file}`);
   });
-  // Node.js takes large numbers for negative ones.
+  // Node.js reports large inode numbers as negative.
   return found && `${String(found.dev)}:${String(BigInt.asUintN(64, found.ino))}`;
 }
 
-/** Touches none of their disks, and never rejects. */
+/** Lists the pools without accessing their disks. Never rejects. */
 export function readPoolNames(paths: HostPaths): Promise<string[]> {
   return readdir(paths.view(paths.pools)).catch(() => []);
 }

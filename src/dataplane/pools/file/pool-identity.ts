@@ -25,7 +25,7 @@ import { onPool, poolError, readFromPool, requireDirectory } from './pool-direct
 const DISKS = ['state', 'pools', 'own'] as const;
 type Disk = (typeof DISKS)[number];
 
-/** What the directory of a pool shows now, and what the host remembers. */
+/** The current state of a pool's directory, and the ID that the host remembers. */
 interface PoolFacts {
   readonly disk: Disk;
   readonly markedId: string | null;
@@ -66,7 +66,8 @@ function isKnown({ markedId, knownId }: PoolFacts): boolean {
 }
 
 async function inspect(paths: PoolPaths, pool: string): Promise<PoolFacts> {
-  // The host must not remember such a disk, or it would refuse the pool after the unmount.
+  // The host must not remember a disk that hides files in use, or it would refuse the pool after that disk is
+  // unmounted.
   await paths.rejectCovered?.(pool);
   await requireDirectory(paths, pool);
   const read = () => Promise.all([findDisk(paths, pool), readId(paths.view(poolMarker(paths, pool)))]);
@@ -158,8 +159,9 @@ async function rememberDisk(file: string, disk: Disk): Promise<void> {
 }
 
 /**
- * Makes this directory the pool. Data that has come without its marker gets a new ID, so that the marker that it has left behind
- * no longer counts. A full or read-only disk must not stop its volumes, so a failure is left to the next check.
+ * Records this directory as the pool. Data that was moved without its marker gets a new ID, so that the old
+ * marker no longer counts. A full or read-only disk must not stop its volumes, so a failure is ignored, and
+ * the next check retries.
  */
 async function adopt(paths: PoolPaths, pool: string, facts: PoolFacts): Promise<void> {
   if (isKnown(facts)) return;

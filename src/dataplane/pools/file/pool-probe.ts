@@ -11,7 +11,10 @@ import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { identify, poolError } from './pool-directory.js';
 
-/** The paths of this host, with the guards of its file pools. Without the way to the keeper, nobody writes first. */
+/**
+ * The paths of this host, with the checks that protect its file pools. Without `letKeeperWrite`, pools are
+ * not probed.
+ */
 export interface PoolPaths extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
   /**
    * Returns `unknown` if the check has failed.
@@ -38,7 +41,7 @@ const succeeded = new Map<string, number>();
 export async function probePool(paths: PoolPaths, pool: string, probe: Probe = 'write'): Promise<void> {
   const key = `${probe} ${pool}`;
   if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS[probe]) return;
-  // Apart from reads, which must go on while a write is slow.
+  // These names differ from the one for reads, so that reads continue while a write is slow.
   const disk = probe === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
   const limitMs = probe === 'sync' ? SYNC_MS : undefined;
   if (await onDisk(disk, () => letKeeperWrite(paths, pool, probe), limitMs))

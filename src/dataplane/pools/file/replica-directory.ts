@@ -1,4 +1,3 @@
-/** Creates the directory of a new replica. */
 import { lstat, mkdir, statfs } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';

@@ -1,12 +1,12 @@
 /**
  * Replaces the data of a replica with that of a snapshot.
- *
- * The snapshot that keeps the replaced data is published with the new data in its directory (`NEXT_FILE`), and does not count while
- * that file is there. So one rename, of that file to the backing file, both switches the data and makes the snapshot exist. After a
- * crash before it, the directory is only a leftover. After a crash behind it, only the generation may be missing.
- *
- * In an exchange, the new data is no copy but a second name of the snapshot's file. A snapshot whose file is the backing file does not
- * count either, so the same rename also ends that snapshot. Nothing changes its file before that.
+ * First, the replaced data is published as a snapshot whose directory also contains the new data
+ * (`NEXT_FILE`). A directory with that file does not count as a snapshot. So one rename, of `NEXT_FILE` to
+ * the backing file, both switches the data and creates the snapshot. After a crash before the rename, the
+ * directory is only a leftover. After a crash after it, only the new generation may be missing.
+ * In an exchange, the new data is not a copy but a hard link to the source snapshot's file. A snapshot whose
+ * file is the backing file does not count either, so the same rename also removes that snapshot. Nothing
+ * changes its file before the rename.
  */
 import { constants, link, lstat, open, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -36,7 +36,6 @@ import {
 import { checkBacking, requirePoolOf } from './verification.js';
 import type { StagedItems, Staged, StagingArea } from './staging.js';
 
-/** What a rollback works with. */
 export interface RollbackParts {
   readonly paths: PoolPaths;
   readonly mounter: Pick<Mounter, 'canShareBlocks' | 'countBlocks' | 'lockFile'>;
@@ -47,7 +46,7 @@ export interface RollbackParts {
 
 /** The new data of a rollback, complete and on the disk. */
 export interface NextData extends Staged {
-  /** What it was made from, and for which size. */
+  /** Identifies the snapshot, size and provisioning for which the data was built. */
   readonly recipe: string;
 }
 
@@ -78,7 +77,10 @@ export async function rollBack(
   return isRaised ? generation : raiseGeneration(paths, replica);
 }
 
-/** The file of the snapshot still has its former name, and the size that the replica had then. */
+/**
+ * Removes the directory of the exchanged snapshot, and extends its file, which still has the size from the
+ * time of the snapshot.
+ */
 async function finishExchange(paths: PoolPaths, replica: Replica, kept: Snapshot): Promise<void> {
   await dropPendingRollbacks(paths, replica);
   await failPoint('before growth of exchanged data');
@@ -101,13 +103,14 @@ export async function exchangeClaim(
   const { paths, mounter, staging } = parts;
   const { pool } = replica;
   const { source } = await readOrder(paths, replica, name);
-  // What a crash has left takes space, and may have other names for both files.
+  // Leftovers of a crash take space, and may contain hard links to both files.
   await dropPendingRollbacks(paths, replica);
   await staging.sweep(pool);
-  // Containers would also write into a copy that somebody has made with hard links.
+  // If somebody has copied the snapshot with hard links, containers would also write into that copy.
   if ((await readFromPool(pool, () => lstat(source))).nlink > 1) return null;
   if (!(await onPool(pool, () => mounter.canShareBlocks(path.dirname(source))))) return 0;
-  // The pool has reserved space to overwrite what the live data shares, and no more. That count comes first: writers lower both.
+  // The pool has reserved only the space to overwrite the blocks that the live data shares. The live data is
+  // counted first, because running writers lower both counts.
   const count = (file: string) => mounter.countBlocks(file).catch(() => null);
   const live = await count(paths.view(backingFile(paths, replica)));
   const next = await count(source);
@@ -138,11 +141,11 @@ export async function wipe(ctx: Ctx, { paths, mounter }: RollbackParts, replica:
 }
 
 interface Switch extends Rollback {
-  /** That of the data which is replaced. */
+  /** The generation of the data that is replaced. */
   readonly generation: number;
 }
 
-/** What the new data of a rollback must be now. */
+/** The source and the size from which the new data of a rollback must be built. */
 interface Order {
   readonly source: string;
   readonly leastBytes: number;
@@ -181,7 +184,10 @@ export async function buildNextData(
   });
 }
 
-/** Since the data was prepared, the replica may have grown, or another snapshot may have got the name. */
+/**
+ * Uses the prepared data only if it still fits: the replica may have grown, or another snapshot may have
+ * taken the name.
+ */
 async function takeNextData(
   ctx: Ctx,
   parts: RollbackParts,
@@ -207,13 +213,14 @@ async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, want
   const { paths, mounter } = parts;
   const { pool } = replica;
   const { kept } = wanted;
-  // Explains missing data better than the lock would.
+  // Checks this first, because it explains missing data better than a failed lock does.
   await readOrder(paths, replica, wanted.name);
   const live = paths.view(backingFile(paths, replica));
   await using lock = await mounter.lockFile(ctx, live);
   await using stagingDirectory = (await takeNextData(ctx, parts, replica, wanted)).stagingDirectory;
   const { directory } = stagingDirectory;
-  // Afterwards, the second name of the replaced file would look like the only copy of what containers have written.
+  // After the switch, the second name of the replaced file would look like the only copy of what containers
+  // have written.
   await removeSecondName(paths, replica);
   const isCopy = await keepLiveData(ctx, parts, replica, { directory, identity: lock.identity });
   try {
@@ -232,7 +239,7 @@ async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, want
 }
 
 interface Keeping {
-  /** Gets the live data. */
+  /** The directory that receives the live data. */
   readonly directory: string;
   /** Identifies the file that is locked. */
   readonly identity: string;
@@ -252,7 +259,8 @@ async function keepLiveData(
   if (!canShare && (await writeToPool(paths, pool, keepFile, 'sync'))) return true;
   const copy = await copyFile(ctx, paths, { pool, source, directory, mode: 'share' });
   await copy.synced(ctx);
-  // A thick replica has shared no blocks with its snapshots, and the file that shares them now is about to go.
+  // A thick replica shares no blocks with its snapshots. Only the live file shares blocks with this copy, and
+  // it is about to be replaced.
   return !copy.isShared || replica.isThick;
 }
 

@@ -6,10 +6,8 @@ import { attempt } from '../../../lib/attempt.js';
 import { unlessMissing } from '../../../lib/files.js';
 import { exchangedShape, SNAPSHOT_KINDS } from '../snapshots.js';
 
-/** The name of the description in the directory of a snapshot. */
 export const DESCRIPTION_FILE = 'snapshot.json';
 
-/** The content of a description. */
 export const description = z.object({
   /** Differs from the name of the directory if somebody has copied or renamed that. */
   name: z.string().optional(),

@@ -32,13 +32,16 @@ import type { StagingArea } from './staging.js';
 
 /** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
 export const NEXT_FILE = 'next.img';
-/** A disk that hangs keeps this many threads of the plugin. */
+/** A disk that hangs blocks this many threads of the plugin. */
 const READS_AT_ONCE = 4;
 
 /** What the directory of a snapshot says. */
 export interface SnapshotEntry {
   readonly snapshot: Snapshot;
-  /** The directory is no snapshot: a rollback has not switched the data yet, or has made its file the live data. */
+  /**
+   * True if the directory is not a snapshot: a rollback has not switched the data yet, or has made this file
+   * the live data.
+   */
   readonly isPending: boolean;
   /** If a rollback has kept this data: the generation that it had. */
   readonly replacedGeneration?: number | undefined;
@@ -56,7 +59,7 @@ export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string)
 export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
-  // No command could name any other directory, such as a user's copy `first~`.
+  // Skips directories that no command could name, such as a user's copy `first~`.
   const names = ((await readFromPool(replica.pool, list)) ?? [])
     .filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name))
     .map(({ name }) => name);
@@ -108,7 +111,10 @@ function readEntryIn(pool: string, directory: string): Promise<SnapshotEntry | n
   });
 }
 
-/** Whoever copies or renames a snapshot wants to keep it, so no schedule, project or operation may take it for its own. */
+/**
+ * A user who copies or renames a snapshot wants to keep it, so it must not belong to a schedule, project or
+ * operation any more.
+ */
 function asManual(snapshot: Snapshot): Snapshot {
   return { ...snapshot, kind: 'manual', operation: '', periods: undefined, project: undefined };
 }
@@ -130,7 +136,6 @@ async function describeByData(directory: string, name: string): Promise<Snapshot
   return { snapshot, isPending: (await unlessMissing(lstat(path.join(directory, NEXT_FILE)))) !== null };
 }
 
-/** The data of a snapshot. */
 export interface SnapshotData {
   /** A path of the plugin. */
   readonly file: string;
@@ -191,7 +196,8 @@ export async function publish(paths: PoolPaths, replica: ReplicaKey, draft: Draf
   const snapshot = { ...label, sequence, sizeBytes: size, allocatedBytes: blocks * 512, isCopy };
   if (entries.some((entry) => !entry.isPending && entry.snapshot.name === label.name))
     throw takenName(label.name);
-  // What has the name now is no snapshot, but the remains of a rollback or of a deletion in a full pool.
+  // A directory with this name is not a snapshot, but a leftover of a rollback or of a deletion in a full
+  // pool.
   await eraseSnapshot(paths, replica, label.name);
   const write = async () => {
     const text = JSON.stringify(description.parse({ ...snapshot, replacedGeneration }), null, 2);
@@ -209,7 +215,7 @@ export async function publish(paths: PoolPaths, replica: ReplicaKey, draft: Draf
   return snapshot;
 }
 
-/** Waits until the disk knows which snapshots a replica has. */
+/** Syncs the directories that list the snapshots of a replica. */
 export function syncSnapshots(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const sync = async () => {
@@ -226,7 +232,8 @@ export function syncSnapshots(paths: PoolPaths, replica: ReplicaKey): Promise<vo
 export async function withdraw(paths: PoolPaths, replica: ReplicaKey, name: string): Promise<string> {
   const directory = directoryOf(paths, replica, name);
   return moveAside(paths, replica, directory, async () => {
-    // The description is the last to go: data without it would count as a snapshot, also that of a pending rollback.
+    // Deletes the data before the description. Data without a description would count as a snapshot, even
+    // that of a pending rollback.
     await rm(path.join(directory, BACKING_FILE), { force: true });
     await rm(directory, { recursive: true, force: true });
   });
@@ -238,8 +245,9 @@ export async function eraseSnapshot(paths: PoolPaths, replica: ReplicaKey, name:
 }
 
 /**
- * Deletes all snapshots of a replica, and all unfinished work for it.
- * @param spared keeps what it has open, if the volume lives on: a backup may still have to read its private copy
+ * Deletes all snapshots and staging directories of a replica.
+ * @param spared its open directories are kept. Pass it if the volume still exists, because a backup may still
+ * read its private copy
  */
 export async function eraseSnapshots(
   paths: PoolPaths,
@@ -256,7 +264,10 @@ export async function eraseSnapshots(
       await eraseDirectory(paths, pool, path.join(parent, name));
 }
 
-/** Renames a directory to one for unfinished work, which any later start erases. A missing directory counts as moved. */
+/**
+ * Renames a directory to a staging directory, which a later sweep erases. A missing directory counts as
+ * moved.
+ */
 export async function moveAside(
   paths: PoolPaths,
   replica: ReplicaKey,

@@ -1,6 +1,6 @@
 /**
  * Gives out the staging directories in which snapshots, rollbacks and clones are built: `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process
- * knows which of them are in use. All others are the remains of a crash or of a deletion, and never have the only copy of any data.
+ * knows which of them are in use. All others are leftovers of a crash or of a deletion, and never have the only copy of any data.
  */
 import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -20,12 +20,11 @@ export interface StagingDirectory extends AsyncDisposable {
 /** How long a caller waits for the space of erased data. A large file that shares its blocks can take minutes. */
 const ERASE_WAIT_MS = 2000;
 
-/** The staging directories in the pools of this host. */
 export class StagingArea {
   readonly #paths: PoolPaths;
   /** Names of the directories that are in use, or that are being erased. */
   readonly #busy = new Set<string>();
-  /** By pool: the sweep after which it has no remains, as far as this process knows. */
+  /** By pool: the sweep that has removed its leftovers, or is removing them. */
   readonly #swept = new Map<string, Promise<void>>();
 
   constructor(paths: PoolPaths) {
@@ -67,7 +66,7 @@ export class StagingArea {
     timer.abort();
   }
 
-  /** Erases the remains in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
+  /** Erases the leftovers in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
   sweep(pool: string): Promise<void> {
     const sweep = this.#swept.get(pool) ?? this.#sweep(pool);
     this.#swept.set(pool, sweep);
@@ -92,7 +91,7 @@ export class StagingArea {
   }
 }
 
-/** Something that is built, and waits for its next step. */
+/** Data in a staging directory that waits for its next step. */
 export interface Staged {
   readonly stagingDirectory: StagingDirectory;
 }
@@ -101,8 +100,7 @@ export interface Staged {
 const EXPIRY_MS = 6 * 3_600_000;
 
 /**
- * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete. It discards work to which
- * no operation returns, for example because the host that runs it has died.
+ * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete. It discards work that no operation continues, for example because the host that runs it has died.
  */
 export class StagedItems<T extends Staged> {
   readonly #items = new Map<string, { readonly item: T; readonly expiry: NodeJS.Timeout }>();

@@ -11,7 +11,6 @@ import { copyError, noKeeper, whileDiskAnswers } from './keeper-jobs.js';
 import type { PoolPaths } from './pool-probe.js';
 import { requireDirectory } from './pool-directory.js';
 
-/** A file to send. */
 export interface Sending {
   readonly pool: string;
   /** A path of the plugin. */
@@ -21,10 +20,12 @@ export interface Sending {
   readonly isFinal: boolean;
 }
 
-/** A file to receive. */
 export interface Receiving {
   readonly pool: string;
-  /** Has the file, or gets it, with the name of a backing file. A path of the plugin. */
+  /**
+   * The directory of the file, which has the name of a backing file and need not exist yet. A path of the
+   * plugin.
+   */
   readonly directory: string;
   readonly sizeBytes: number;
   /** Also allocates the holes. */
@@ -50,7 +51,7 @@ export async function sendFile(ctx: Ctx, paths: PoolPaths, request: Sending): Pr
 }
 
 /**
- * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the bytes that have travelled.
+ * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the number of bytes transferred.
  * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper or a disk fails
  */
 export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: Receiving): Promise<number> {

@@ -43,8 +43,8 @@ export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: 
 }
 
 /**
- * Snapshots may be all that is left of a volume. An empty backing file keeps them in the trash for as long as other data. It is too
- * small to be mounted, and a rollback replaces it.
+ * If only snapshots are left of a volume, this creates an empty backing file, so that they stay in the trash
+ * as long as other data. The file is too small to be mounted, and a rollback replaces it.
  */
 async function standInForLostData(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
@@ -109,7 +109,8 @@ export async function listTrash(paths: HostPaths, pool: string): Promise<Trashed
 export async function deleteFromTrash(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   const entries = await listEntries(paths, pool, volumeId);
   const live = paths.view(backingDirectory(paths, { pool, volumeId }));
-  // They go first, because only the trash shows that they are due. Data outside of the trash, from a backup, keeps them.
+  // Deletes the snapshots first, because after a crash only the trash entry shows that they must be deleted.
+  // Keeps them if the volume also has data outside of the trash, for example from a backup.
   if (entries.length > 0 && (await readFromPool(pool, () => unlessMissing(lstat(live)))) === null)
     await eraseSnapshots(paths, { pool, volumeId });
   for (const { location } of entries) {
@@ -137,7 +138,7 @@ export async function awaitRelease(
   let lastBytes = 0;
   for (let poll = 0; poll < RELEASE.polls; poll++) {
     const gainedBytes = (await diskOf(paths, pool)).rootFreeBytes - before.rootFreeBytes;
-    // A fast writer takes a part of the space meanwhile, and it waits for the rest.
+    // Also stops when the free space shrinks: a fast writer is using the space, and is waiting for more.
     if (gainedBytes >= 0.9 * purgedBytes || (lastBytes > 0 && gainedBytes < lastBytes)) return;
     lastBytes = gainedBytes;
     await sleep(RELEASE.pauseMs, ctx.signal);

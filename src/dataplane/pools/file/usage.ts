@@ -67,7 +67,7 @@ function ext4IdleBytes(superblock: Buffer): number {
   const clusterBytes = 1024 << at(0x1c);
   const journal = at(0x148) * 2 ** 32 + at(0x14c);
   const usedInodes = (at(0x00) - at(0x10)) * superblock.readUInt16LE(0x58);
-  // mkfs writes the descriptors into some of the groups, and the blocks into which they can grow once.
+  // mkfs writes the descriptors into some of the groups. It writes the reserved descriptor blocks only once.
   const groups = Math.ceil((at(0x150) * 2 ** 32 + at(0x04)) / at(0x20));
   const copies = [3, 5, 7].reduce((sum, base) => sum + Math.floor(Math.log(groups) / Math.log(base)), 2);
   const descriptors = copies * groups * (superblock.readUInt16LE(0xfe) || 32);
@@ -95,7 +95,7 @@ function xfsIdleBytes(head: Buffer): number {
     number,
   ];
   const features = head.readUInt32BE(212);
-  /** Blocks of a B-tree whose blocks are all half full. */
+  /** Returns the number of blocks of a B-tree whose blocks are all half full. */
   const treeBlocks = (records: number, recordBytes: number, keyBytes: number) => {
     const most = (entryBytes: number) => Math.floor((blockBytes - XFS_HEADER_BYTES) / entryBytes / 2);
     let level = Math.ceil(records / most(recordBytes));

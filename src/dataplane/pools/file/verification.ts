@@ -36,7 +36,7 @@ function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: st
   return new AppError('unavailable', text);
 }
 
-/** Containers that use the file are reported before this (`rejectReplaced`). */
+/** The caller has already reported containers that still use the file (`rejectReplaced`). */
 function missingDirectory(file: string, offer: string): AppError {
   const text =
     `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +

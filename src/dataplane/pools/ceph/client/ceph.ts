@@ -4,7 +4,7 @@
  * GUARANTEES
  * - A key is never in arguments, the environment, logs or `docker inspect`.
  * - A Ceph that does not answer delays only the calls for its own pool.
- * - A program is killed when its time is over, its signal aborts or the plugin's process ends. Ceph may still apply what it has sent.
+ * - A program is killed when it times out, its signal aborts or the plugin's process ends. Ceph may still apply what it has sent.
  * - Nothing runs on a host before the first call, or the first Ceph pool of its cluster.
  */
 import type { Ctx } from '../../../../context.js';
@@ -27,7 +27,6 @@ export interface CephPool {
   readonly namespace: string;
 }
 
-/** How a program of the client runs. */
 export interface CephOptions {
   /** By default 20 s. Infinity: no limit, for work that grows with an image. */
   readonly timeoutMs?: number;
@@ -126,7 +125,7 @@ export class CephError extends AppError {
 function causeIn({ name, user }: CephPool, stderr: string): string {
   const crash = CRASH.exec(stderr);
   if (crash) return `a program of the Ceph client has crashed (${crash[0]}): try again`;
-  // Only `rbd` and `rados` say "connect". Those who ask the monitors explain a refusal themselves.
+  // Only `rbd` and `rados` say "connect". Callers of `ask` explain a refusal themselves.
   if (/handle_auth_bad_method.*couldn't connect/s.test(stderr))
     return `Ceph refuses user client.${user}: run "docker openebs pool create ${name}" again, with a valid keyring`;
   return stderr
@@ -157,7 +156,7 @@ export function cephConfig(pool: CephPool, settings: Readonly<Record<string, str
     mon_host: pool.monitors.join(','),
     key: pool.key,
     keyring: '/dev/null',
-    // By default, a client also accepts a monitor that proves nothing.
+    // By default, a client also accepts a monitor that does not authenticate itself.
     auth_client_required: 'cephx',
     // A client that breaks a lock blocklists its owner, by default only for an hour.
     rbd_blocklist_expire_seconds: String(10 * 365 * 86_400),

@@ -7,7 +7,6 @@ import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { CEPH_CLIENT_NAME, type RoleContainer, type RoleContainers } from '../../../roles/role-container.js';
 
-/** What is needed to run the container. */
 export interface ClientContainerOptions {
   readonly roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'remove'>;
   readonly paths: Pick<HostPaths, 'view' | 'container'>;
@@ -28,7 +27,7 @@ export class ClientContainer {
     this.socket = options.paths.view(path.join(options.paths.container(CEPH_CLIENT_NAME), 'ctl'));
   }
 
-  /** True if this process has seen it run the image of this version. It may have stopped since. */
+  /** True if this process has seen the container run the image of this version. It may have stopped since. */
   get isCurrent(): boolean {
     return this.#isCurrent;
   }
@@ -41,7 +40,7 @@ export class ClientContainer {
     const { cluster, engine, roles } = this.#options;
     return this.#locks.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
       const { forgotten, status } = await roles.observe(ctx, CEPH_CLIENT_NAME);
-      // First, so that a host without the client gets no directory for it.
+      // Checks the image first, so that a host without the client gets no directory for the container.
       if (status?.image !== engine.cephImage.reference) await engine.cephImage.require();
       const isIdleAndForgotten = forgotten === true && status?.holding === 'no';
       const isOutdated =

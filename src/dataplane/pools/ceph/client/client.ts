@@ -13,14 +13,12 @@ import {
 import { ClientContainer, type ClientContainerOptions } from './client-container.js';
 import { converse, type Program } from './conversation.js';
 
-/** What the client needs from its host. */
 export interface CephClientOptions extends ClientContainerOptions {
   /** The Ceph pools of the cluster, from memory. */
   readonly pools: () => readonly CephPool[];
   readonly isBeingTakenDown?: (() => boolean) | undefined;
 }
 
-/** The client, as its host sees it. */
 export interface CephClient extends Ceph {
   /**
    * Starts the container unless it runs. Does not wait for programs that hang.
@@ -49,9 +47,12 @@ const TIMEOUT_MS = 20_000;
 /** Long enough for the engine to import the image. It does not count towards the time of a program. */
 const START_MS = 180_000;
 /**
- * How many programs of one kind run at once for one pool. Each has up to 20 threads, and the container may have 1,024: so a pool that hangs
- * leaves room for the others. Queries have their own slots, because the monitors can say why the disks hang. So have rollbacks,
- * because they wait in a full pool until something is deleted, and removals of snapshots, because containers can wait for those.
+ * How many programs of each kind run at once for one pool. Each program has up to 20 threads, and the
+ * container may have 1,024, so a pool that hangs leaves threads for the others. Three kinds have separate
+ * slots:
+ * - queries, because the monitors can explain why the disks hang;
+ * - rollbacks, because in a full pool they wait until something is deleted;
+ * - removals of snapshots, because containers may be waiting for them.
  */
 const AT_ONCE = { query: 2, short: 6, long: 3, rollback: 2, snapshotRemoval: 2 } as const;
 type Kind = keyof typeof AT_ONCE;
@@ -171,7 +172,7 @@ function programOf(pool: CephPool, command: readonly string[], input: string | B
   };
 }
 
-/** Also if the caller's own time is over first, the cause is Ceph. */
+/** Reports any timeout as a problem of Ceph, even if the caller's deadline expired first. */
 function lateError({ signal }: Ctx, { monitors, name }: CephPool, cause: unknown): AppError {
   if (signal.aborted && !isTimeout(signal.reason))
     return new AppError('canceled', `the command for Ceph pool ${name} was canceled`, { cause });

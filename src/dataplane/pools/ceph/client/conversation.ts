@@ -12,7 +12,7 @@ export type Program = Pick<Job, 'command' | 'environment' | 'files'>;
 const READY = 'ready\n';
 const MAX_OUTPUT_BYTES = 64 * 2 ** 20;
 const KEPT_ERROR_CHARS = 8192;
-/** More than the longest field of the role. */
+/** Larger than the longest field that the role sends. */
 const MAX_PENDING_BYTES = 2 ** 20;
 
 /**

@@ -1,16 +1,20 @@
 /**
- * Tells whether Ceph holds back the writes to a pool, and what helps then. Only the pool's flags say so: its free bytes miss a quota
- * of objects, and a quota of bytes also counts the holes in objects.
+ * Detects that Ceph blocks writes because a pool is full, and names the remedy. Only the pool's flags show
+ * this reliably: its free bytes ignore a quota of objects, and a quota of bytes also counts the holes in
+ * objects.
  */
 import { z } from 'zod';
 import type { CephPool } from './ceph.js';
 
-/** The question to the monitors whose answer `flagsOf` reads. */
+/** The monitor query whose answer `flagsOf` parses. */
 export const FLAGS_QUERY = { prefix: 'osd pool ls', detail: 'detail' } as const;
 
 const poolsShape = z.array(z.object({ pool_name: z.string(), flags_names: z.string() }));
 
-/** A full Ceph lets only a new client delete. The client of a mounted volume has to delete its snapshots, and waits. */
+/**
+ * In a full Ceph, only a new client can delete. The snapshots of a mounted volume are deleted by its existing
+ * client, which blocks.
+ */
 const DELETE =
   'Until then you can delete only what is not mounted: snapshots of such volumes ("docker openebs snapshot rm"), or the volumes ' +
   'themselves, also in the trash ("docker openebs volume rm --now")';

@@ -1,4 +1,4 @@
-/** Finds out whether this host can use a Ceph pool now. It asks Ceph only when somebody wants to know. */
+/** Checks whether this host can use a Ceph pool now. It queries Ceph only on demand. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
@@ -10,7 +10,6 @@ import { FLAGS_QUERY, flagsOf, fullnessOf } from './full.js';
 import { Ownership } from './ownership.js';
 import { isDenied } from './trial.js';
 
-/** Checks `CephHealth`. */
 export const cephHealthShape = z.object({
   /** `ok`, `unreachable` (no monitor answers), `slow` (reads or writes wait), `full` or `unusable`. Newer versions may add states. */
   state: z.string(),
@@ -22,7 +21,7 @@ export const cephHealthShape = z.object({
   sizeBytes: z.number(),
   freeBytes: z.number(),
 });
-/** How one host finds a Ceph pool. */
+/** The state of a Ceph pool, as one host sees it. */
 export type CephHealth = z.infer<typeof cephHealthShape>;
 
 const ANSWER_MS = 6000;
@@ -44,7 +43,7 @@ const checks = z.object({
 /** Ceph's health checks which mean that some requests wait. */
 const WAITING = ['PG_AVAILABILITY', 'SLOW_OPS'];
 
-/** The answers of Ceph. A query that has failed has its error. */
+/** The answers of Ceph. The field of a failed query contains its error. */
 export interface CephAnswers {
   readonly usage: unknown;
   readonly flags: unknown;
@@ -57,7 +56,9 @@ export interface CephAnswers {
 export interface HostFacts {
   /** The ID of its cluster; null if it is not known yet. */
   readonly cluster: string | null;
-  /** Its volumes in the pool whose reads or writes get no answer. They reach all OSDs, but the check reaches only one. */
+  /**
+   * The host's volumes in the pool whose I/O hangs. Volumes use all OSDs, while the check reaches only one.
+   */
   readonly stalled: readonly string[];
 }
 
@@ -72,7 +73,8 @@ export async function checkHealth(
   const limit = { timeoutMs: ANSWER_MS };
   const ask = (command: Readonly<Record<string, string>>) => ceph.ask(ctx, pool, command, limit);
   try {
-    // Needs no Ceph, so it tells a missing client from a Ceph that does not answer.
+    // Starting the client needs no Ceph, so this distinguishes a missing client from a Ceph that does not
+    // answer.
     await unlessAborted(ceph.start(caller), ctx.signal);
   } catch (reason) {
     const isStarting = ctx.signal.aborted;
@@ -95,7 +97,7 @@ function unknownSpace(state: string, problem: string): CephHealth {
   return { state, problem, sizeBytes: 0, freeBytes: 0 };
 }
 
-/** Draws the conclusion from the answers. A pure function. */
+/** Derives the health from Ceph's answers. A pure function. */
 export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): CephHealth {
   const { name, rbdPool } = pool;
   if (answers.flags instanceof AppError) return judgeLogin(pool, answers.flags);

@@ -5,7 +5,7 @@ import { AppError } from '../../../../errors.js';
 import type { CephPool } from './ceph.js';
 import type { CephClient } from './client.js';
 
-/** The question whose answer `parseMonitors` reads. */
+/** The monitor query whose answer `parseMonitors` parses. */
 export const MONITORS_QUERY = { prefix: 'mon dump' } as const;
 
 const monitorMap = z.object({
@@ -27,7 +27,7 @@ export function parseMonitors(answer: unknown): Pick<CephPool, 'fsid' | 'monitor
 }
 
 /**
- * Resolves with the monitors that Ceph has, as soon as they are not those of the pool.
+ * Waits until Ceph's monitors differ from those in `pool`, and returns them.
  * @throws like `Ceph.ask`; `conflict` if another Ceph answers
  */
 export async function awaitNewMonitors(

@@ -1,6 +1,6 @@
 /**
- * Marks an RBD pool or namespace as that of one cluster. Two clusters must not share it: each would take the other's images for
- * orphans, and purge its trash.
+ * Marks an RBD pool or namespace with the cluster that owns it. Two clusters must not share it: each would
+ * treat the other's images as orphans, and purge the other's trash.
  */
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
@@ -24,7 +24,7 @@ export class Ownership {
   }
 
   /**
-   * Keeps a cluster that was believed to be lost from the images of its successor.
+   * Stops a cluster that was believed lost from changing the images of its successor.
    * @throws `conflict` if another cluster has marked the pool
    */
   async require(ctx: Ctx, cluster: string | null): Promise<void> {
@@ -44,7 +44,7 @@ export class Ownership {
     await this.#rados(ctx, ['rm', `${OBJECT}.trial`]);
   }
 
-  /** Leaves the mark of another cluster. */
+  /** Removes the mark, unless it belongs to another cluster. */
   async release(ctx: Ctx, cluster: string): Promise<void> {
     if ((await this.read(ctx)) === cluster) await this.#rados(ctx, ['rm', OBJECT]);
   }

@@ -1,4 +1,7 @@
-/** Tries each right that volumes will need in a Ceph pool, so that a missing one is found now, and not when a host has died. */
+/**
+ * Tests each permission that volumes need in a Ceph pool, so that a missing one is found now, and not during
+ * a failover.
+ */
 import { z } from 'zod';
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
@@ -74,7 +77,7 @@ export function readOwner(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<string>
 }
 
 /**
- * Does with a small image all that volumes need, and deletes it. Also deletes what an interrupted trial of this host has left.
+ * Runs each operation that volumes need on a small image, and deletes the image. Also deletes the images of an interrupted check of this host.
  * @param node makes the names of the images unique
  * @throws `invalid_argument` if the user lacks a right; `unavailable`
  */

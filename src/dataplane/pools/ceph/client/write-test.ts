@@ -1,4 +1,7 @@
-/** Finds out whether this host can write to all OSDs of a pool. A read of one small object reaches one OSD, and passes a wrong MTU. */
+/**
+ * Tests whether this host can write to all OSDs of a pool. Reading one small object would reach only one OSD,
+ * and would not detect a wrong MTU.
+ */
 import { type Ctx, withDeadline } from '../../../../context.js';
 import { type Ceph, type CephPool, imageSpec } from './ceph.js';
 

@@ -17,7 +17,10 @@ const PROBE_MS = 20_000;
 const AT_ONCE = 8;
 /** Drives for removable media, which are slow to answer, and memory. */
 const NO_DISK = /^(sr|fd|zram|ram)\d/;
-/** The files of the plugin's own loop devices. Users of a volume choose its content, and one whose host is gone does not answer. */
+/**
+ * Matches the files of the plugin's own loop devices, which are never probed. The users of a volume control
+ * its content, and a device whose host is gone does not answer.
+ */
 const OWN_FILE = /\/run\/lun-|\/v[a-z0-9]{9}\/[^/]+\.img|\/pool-images\//;
 
 /** What blkid finds on a device. */
@@ -111,7 +114,10 @@ async function findLoopsOn(device: string): Promise<string[]> {
   return loops.filter((_name, index) => files[index] === device);
 }
 
-/** A virtual machine, for example, opens its disk without a claim. Readers do not count: udev opens each device that changes. */
+/**
+ * Finds a process that has the device open for writing but not exclusively, as a virtual machine does.
+ * Readers do not count: udev opens each device that changes.
+ */
 async function findWriter(paths: HostPaths, device: string): Promise<string | null> {
   const processes = (await readdir(paths.view('/proc'))).filter((name) => /^\d+$/.test(name));
   for (const process of processes) {

@@ -62,7 +62,7 @@ export async function formatDevice(
   const signature = await readSignature(ctx, device);
   const ends = await readEnds(device);
   if (signature?.type === 'xfs' && signature.uuid === noted) {
-    // A complete one is not formatted again, because somebody may have used it meanwhile.
+    // A complete file system is not formatted again, because somebody may have used it meanwhile.
     if (isUnfinishedXfs(ends)) await makeXfs(ctx, device, ['-f', '-m', `uuid=${noted}`]);
   } else {
     if (signature !== null || ends.some((byte) => byte !== 0)) throw await notBlank(device, signature?.type);

@@ -85,7 +85,7 @@ export async function rejectOtherImage(
     throw new AppError('unavailable', `its image ${image.onHost} is missing: mount its disk, or see ${HELP}`);
   const note = imageNote(paths, source);
   const [directory, file] = (await unlessMissing(readFile(paths.view(note), 'utf8')))?.split('\n') ?? [];
-  // In a copy of the whole state directory, all files are new ones.
+  // In a copy of the whole state directory, every file has a new identity, so the note does not apply.
   if (file === undefined || directory !== (await identifyNotes(paths))) return;
   if (isSameBirth(file, image.birth)) return;
   throw new AppError(
@@ -95,7 +95,7 @@ export async function rejectOtherImage(
   );
 }
 
-/** Notes the file that is mounted, also for the time after a power failure. Writes nothing if that is known. */
+/** Durably records which file is mounted. Writes nothing if the note is already correct. */
 export async function noteImage(paths: HostPaths, source: PoolSource, image: ImageFile): Promise<void> {
   await makeDirectory(paths, paths.poolImageIds);
   const note = paths.view(imageNote(paths, source));
@@ -114,7 +114,10 @@ function birthOf({ ino, birthtimeNs }: BigIntStats): string {
   return `${String(BigInt.asUintN(64, ino))} ${String(birthtimeNs)}`;
 }
 
-/** Some file systems number their files anew at each mount, and a newer kernel can tell a birth time that the former one did not. */
+/**
+ * Compares birth times, because some file systems renumber their inodes at each mount. Compares inodes if a
+ * birth time is missing, as with an older kernel.
+ */
 function isSameBirth(noted: string, found: string): boolean {
   const [[notedInode, notedNs], [inode, bornNs]] = [noted.split(' '), found.split(' ')];
   return notedNs === '0' || bornNs === '0' ? notedInode === inode : notedNs === bornNs;

@@ -1,7 +1,7 @@
 /**
  * Creates and extends the image of a pool: a file with an XFS.
  *
- * INVARIANT: an image has all of its blocks. If a sparse one met a full disk, its XFS would fail, and with it all of its volumes.
+ * INVARIANT: an image is fully allocated. On a full disk, the XFS of a sparse image would fail, and so would all its volumes.
  */
 import { link, lstat, open, rm, stat, statfs, symlink, truncate } from 'node:fs/promises';
 import path from 'node:path';
@@ -36,12 +36,10 @@ import { makeXfs } from './xfs.js';
 /** ext4 needs some seconds for each TiB. */
 const ALLOCATE_MS = 10 * 60_000;
 
-/** The file of an image. */
 interface Image extends HostFile {
   readonly pool: string;
 }
 
-/** What a new image is to be. */
 export interface ImageMedium {
   readonly sizeBytes: number;
   /** A directory of the host, in place of `HostPaths.poolImages`. */
@@ -164,8 +162,8 @@ export async function isSparse(paths: HostPaths, source: PoolSource): Promise<bo
 }
 
 /**
- * Gives an image all blocks for at least its present size, also while it is mounted.
- * @throws like `createImage`; then the size stays
+ * Allocates all blocks of an image, and extends it if `sizeBytes` is larger. Also works while it is mounted.
+ * @throws like `createImage`; then the size does not change
  */
 export async function extendImage(
   ctx: Ctx,
@@ -195,7 +193,7 @@ async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promise<void
   await handle.sync();
 }
 
-/** The disk keeps its reserve, and what the volumes of other pools on it have claimed. */
+/** Checks that the disk has this much space besides its reserve and the claims of other pools on it. */
 async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
   const directory = path.dirname(inPlugin);
   const [{ dev }, { bavail, blocks, bsize }] = await Promise.all([stat(directory), statfs(directory)]);

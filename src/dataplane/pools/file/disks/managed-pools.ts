@@ -1,6 +1,5 @@
 /**
- * Creates, extends and removes the pools of this host that are images or devices (sources.ts). A crash leaves each pool either as it
- * was or as it was asked for, and each call can be repeated.
+ * Creates, extends and removes the pools of this host that are images or devices (sources.ts). After a crash, each pool is either unchanged or as requested, and each call can be repeated.
  */
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -64,7 +63,7 @@ export class ManagedPools {
       pool,
       'device' in medium ? medium : { directory: medium.directory ?? paths.poolImages },
     );
-    // The volumes of a pool that is in use must not notice the attempt.
+    // Checks before the pool is closed, because closing it would disturb the volumes in it.
     rejectUsed();
     await mounts.whileClosed(ctx, pool, async () => {
       rejectUsed();
@@ -85,7 +84,10 @@ export class ManagedPools {
     return { ...given, directory: await resolveDirectory(this.#mounts.paths, given.directory) };
   }
 
-  /** A host that cannot mount the new pool, for example without XFS, gets its space or its blank device back. */
+  /**
+   * If the host cannot mount the new pool, for example without XFS, this deletes the image or erases the
+   * device again.
+   */
   async #mountNew(ctx: Ctx, source: PoolSource, medium: PoolMedium): Promise<void> {
     try {
       await failPoint('before pool mount');
@@ -209,7 +211,7 @@ export class ManagedPools {
   }
 
   /**
-   * Mounts what is not mounted, completes an interrupted growth, and gives an image the blocks back that it has lost.
+   * Mounts what is not mounted, completes an interrupted growth, and allocates the blocks that an image has lost.
    * @throws the first failure, after it has tried all pools
    */
   async maintain(ctx: Ctx): Promise<void> {
@@ -284,7 +286,7 @@ export class ManagedPools {
     await syncSources(paths, source);
   }
 
-  /** Returns the device that was mounted; null for a disk that cannot be mounted, or a deleted image. Nobody knows whether an image that cannot be mounted is empty. */
+  /** Returns the device that was mounted; null for a disk that cannot be mounted, or a deleted image. Throws for an image that exists but cannot be mounted, because it may not be empty. */
   async #unmountEmpty(ctx: Ctx, source: PoolSource): Promise<string | null> {
     const { pool } = source;
     try {

@@ -12,7 +12,10 @@ import { type MountEntry, mountOf, parseMountInfo } from '../../../../lib/mount-
 
 const FILE_SYSTEMS = new Set(['tmpfs', 'ramfs', 'rootfs', 'devtmpfs']);
 const RAM_DISK = /^z?ram\d/;
-/** The source of a mount whose data may be lost, as in `mount -t tmpfs openebs-volatile DIRECTORY`. */
+/**
+ * A mount with this source does not count as memory, because the user accepts the loss: `mount -t tmpfs
+ * openebs-volatile DIRECTORY`.
+ */
 const VOLATILE = 'openebs-volatile';
 /** How many file systems may lie on top of each other. The paths of lower ones can lead back to an upper one. */
 const MAX_DEPTH = 6;
@@ -37,7 +40,10 @@ class HostStorage {
     return new HostStorage(path.join(parent, 'root'), parseMountInfo(table));
   }
 
-  /** Returns the kind of memory that has a path of the host, such as `tmpfs` or `zram0`; null for a disk, and if that is unknown. */
+  /**
+   * Returns the kind of memory that stores a path of the host, such as `tmpfs` or `zram0`. Returns null for a
+   * disk, or if the kind is unknown.
+   */
   async ofPath(file: string, depth = 0): Promise<string | null> {
     const mount = mountOf(this.#mounts, await resolveLinks(this.#root, file));
     if (mount === undefined || mount.source === VOLATILE || depth > MAX_DEPTH) return null;
@@ -118,7 +124,7 @@ export async function rejectNewVolumeInMemory(paths: HostPaths, pool: string): P
 }
 
 /**
- * Checks the pool into which a volume moves. The state directory does not count: a move to a disk is a part of its rescue.
+ * Checks the pool into which a volume moves. Ignores the state directory, because moving volumes to a disk is part of the remedy for that.
  * @throws `conflict`
  */
 export async function rejectPoolInMemory(paths: HostPaths, pool: string): Promise<void> {

@@ -29,7 +29,6 @@ import {
 import { discardUnfinishedImage } from './image.js';
 import { imageNote, listSources, type PoolSource } from './sources.js';
 
-/** What the mounts of pools work with. */
 export interface PoolMountsDeps {
   /** Its `awaitMounts` only follows the host, and does not call `require`. */
   readonly paths: HostPaths;
@@ -60,9 +59,9 @@ export class PoolMounts {
   readonly #failures = new Map<string, Failure>();
   /** Pools that are being created or removed. */
   readonly #closed = new Set<string>();
-  /** By pool: the file of its loop device, as `ImageFile.identity`. To ask for it costs a process. */
+  /** By pool: the file of its loop device, as `ImageFile.identity`. Cached, because each lookup starts a process. */
   readonly #mountedFiles = new Map<string, string | null>();
-  /** Pools for which the last `findMovedImage` has found that. */
+  /** The pools whose image was moved, according to the last `findMovedImage`. */
   readonly #moved = new Set<string>();
   #sources: readonly PoolSource[] = [];
 
@@ -139,7 +138,10 @@ export class PoolMounts {
     return movedImageError(this.paths, source, device);
   }
 
-  /** Notes which file a mounted image is, if that has failed or somebody has deleted the note. Call it after `findMovedImage`. */
+  /**
+   * Records again which file a mounted image is, in case that has failed or somebody has deleted the note.
+   * Call it after `findMovedImage`.
+   */
   async renewNote(source: PoolSource): Promise<void> {
     const image = await findImage(this.paths, source);
     if (image.identity !== null && image.identity === this.#mountedFiles.get(source.pool))

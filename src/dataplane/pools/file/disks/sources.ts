@@ -4,7 +4,7 @@
  *
  * INVARIANT: one file is the truth about each of them, the image itself or a file with the UUID of the device. It gets its name
  * when the file system is complete, and it is the last thing that a removal deletes. For an image in another directory, it is a
- * symbolic link. A pool whose image somebody has taken away still exists, by the note of image-identity.ts.
+ * symbolic link. If somebody removes an image, its pool still exists, because the note of image-identity.ts remains.
  */
 import { link, readdir, readFile, unlink } from 'node:fs/promises';
 import path from 'node:path';
@@ -65,7 +65,10 @@ export async function readUuid(paths: HostPaths, file: string): Promise<string> 
   return (await readFile(paths.view(file), 'utf8')).trim();
 }
 
-/** Makes a pool exist, also after a power failure. Unlike a rename, it never replaces a file that somebody has put there. */
+/**
+ * Creates the source file of a pool durably. Unlike a rename, it never replaces a file that somebody has put
+ * there.
+ */
 export async function commitSource(paths: HostPaths, source: PoolSource): Promise<void> {
   const unfinished = paths.view(unfinishedFile(paths, source));
   await link(unfinished, paths.view(sourceFile(paths, source)));
