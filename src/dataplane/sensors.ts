@@ -1,4 +1,7 @@
-/** Tells when the files, mounts or containers of a volume change, at a cost that does not grow with the number of idle volumes. */
+/**
+ * Detects changes of the files, mounts and containers of volumes, at a cost that does not grow with the
+ * number of idle volumes.
+ */
 import { readdir, readFile, stat } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import path from 'node:path';
@@ -23,7 +26,7 @@ export interface WatchedVolume {
   readonly isDirect: boolean;
 }
 
-/** What has changed on the host since the last look. */
+/** What has changed on the host since the last poll. */
 export interface HostChanges {
   /** A pool was mounted, replaced, has failed or is full, or the reverse. */
   readonly hasPoolChanged: boolean;
@@ -33,7 +36,7 @@ export interface HostChanges {
   readonly remounted: readonly string[];
 }
 
-/** Tells what has changed on this host. */
+/** Detects changes on this host. */
 export interface Sensors {
   /** Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks find changes. */
   watch(volume: WatchedVolume, listener: (event: FileEvent) => void): Promise<boolean>;
@@ -76,7 +79,7 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
 class DirectoryWatcher {
   readonly #mounter: Pick<Mounter, 'connectWatcher'>;
   #socket: Promise<Socket> | null = null;
-  /** Each gets the number of its directory. */
+  /** The callbacks of pending `add` calls, in order. Each gets the number of its directory. */
   readonly #waiting: ((number: number) => void)[] = [];
   readonly #listeners = new Map<number, (event: FileEvent) => void>();
 

@@ -20,7 +20,7 @@ export function readAttribute(device: string, name: string): string {
 
 /**
  * How many blocks root can still fill in an ext4. It keeps some free blocks even from root. Their number depends on the version of
- * Linux, and can be changed, so only the kernel knows it. If it does not tell, returns what other users can fill.
+ * Linux, and can be changed, so only the kernel knows it. If the kernel does not report it, this returns the blocks that other users can fill.
  * @param device the `dev` of stat(2)
  */
 export async function ext4BlocksForRoot(device: bigint, { bavail, bfree }: StatsFs): Promise<number> {

@@ -75,7 +75,6 @@ import type { VolumeRecords } from './records/volume-records.js';
 import type { Inventory } from '../cluster/inventory/inventory.js';
 import type { VolumeExtensions } from './extensions.js';
 
-/** What the volumes get from the rest of the plugin. */
 export interface VolumesParts {
   readonly node: string;
   readonly paths: HostPaths;
@@ -113,7 +112,6 @@ export interface ConnectedVolumes {
   readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
 }
 
-/** What the rest of the plugin gets from the volumes. */
 export interface Volumes extends ConnectedVolumes {
   /** For the layers that build on volumes. */
   readonly deps: VolumeDeps;
@@ -147,7 +145,7 @@ type DataPlane = Pick<
   | 'hostPathOf'
 > & { readonly freezer: Freezer; readonly ceph: CephClient };
 
-/** The parts that work on the data plane, and converge no volume. */
+/** The parts that use the data plane, but do not converge volumes. */
 interface Helpers extends Pick<
   Volumes,
   'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler'

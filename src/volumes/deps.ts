@@ -1,4 +1,7 @@
-/** What the files of volumes/ work with. `collectDeps` in build.ts fills in each field, and tests replace the parts of it that reach the host. */
+/**
+ * The dependencies of the files in volumes/. `collectDeps` in build.ts fills in each field, and tests replace
+ * those that access the host.
+ */
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { Access, IsDeviceInUse } from '../dataplane/access/access.js';

@@ -8,7 +8,10 @@ import type { VolumeFields } from './records/volume-fields.js';
 import type { VolumeRecords } from './records/volume-records.js';
 import type { VolumeStatus } from './requests/volume-service.js';
 
-/** What the rules work with. They get no running service, because Docker can call before the services start. */
+/**
+ * The dependencies of the rules. They include no running service, because Docker can call before the services
+ * start.
+ */
 export interface ExtensionHost {
   readonly node: string;
   readonly records: VolumeRecords;

@@ -23,13 +23,11 @@ import { trashHint } from './trash/deleted-volumes.js';
 import { drainedNodeError } from './volume-errors.js';
 import type { ExtensionHost } from './extensions.js';
 
-/** What it takes to choose a host. */
 export type PlaceDeps = Pick<
   VolumeDeps,
   'node' | 'records' | 'liveness' | 'scheduler' | 'inventory' | 'link'
 >;
 
-/** What it takes to read the options of a new volume. */
 export type OptionDeps = ExtensionHost &
   Pick<VolumeDeps, 'defaults' | 'pools' | 'placementDefaults' | 'records' | 'extensions'>;
 
@@ -39,13 +37,13 @@ export interface NewVolume {
   readonly spec: VolumeSpec;
   /** Null: on this host, unless an external scheduler decides. */
   readonly placement: Placement | null;
-  /** Its pool belongs to no host, so there is none to choose. */
+  /** True if its pool belongs to no host, so that no host has to be chosen. */
   readonly isShared?: boolean;
   /** Set if an operation of this host creates it for itself. The host is chosen by then. */
   readonly populating?: InitialPopulation;
 }
 
-/** What the record of a volume gets from the operation that will fill it. */
+/** What the record of a new volume gets from the operation that will populate it. */
 export interface InitialPopulation {
   readonly mark: PopulatingMark;
   readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
@@ -104,7 +102,7 @@ function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['recor
   return mayHaveChanged ? activeReplica(existing).pool : (ofCluster ?? ofHost);
 }
 
-/** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and none for a clone. */
+/** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and no scheduler places a clone. */
 export function isPlaced(
   { scheduler }: PlaceDeps,
   { placement, isShared: hasNoHost, spec, populating }: NewVolume,
@@ -176,7 +174,8 @@ export async function rankFor(
       'this host has not received the list of hosts yet: try again in a moment',
     );
   const nameOf = namesOfHosts(all);
-  // Schedulers know host names and IDs, but not the names that tell two hosts with one name apart.
+  // Schedulers know host names and IDs, but not the display names that distinguish two hosts with the same
+  // name.
   const namesake = all.find(({ id, hostname }) => nameOf(id) === workload.node && hostname !== workload.node);
   const node = namesake?.id ?? workload.node;
   const hosts = node === null ? all : all.filter((host) => hasName(host, node));
@@ -189,7 +188,10 @@ export async function rankFor(
   return verdicts.map((verdict) => ({ ...verdict, hostname: nameOf(verdict.host) }));
 }
 
-/** If the records leave no host, asks the scheduler again with the pools as they are now. */
+/**
+ * Ranks the hosts. If none is possible according to the records, it fetches the current space of the pools
+ * and ranks them again.
+ */
 async function askScheduler(
   ctx: Ctx,
   deps: PlaceDeps,
@@ -199,7 +201,7 @@ async function askScheduler(
   const verdicts = await deps.scheduler.rank(ctx, workload, hosts);
   const open = verdicts.filter(({ host }) => !ruledOut.includes(host));
   if (open.some(({ isPossible }) => isPossible)) return verdicts;
-  // A host that is unavailable, drained or unwanted has another reason, and is not asked.
+  // A host that is unavailable, drained or excluded is rejected for another reason, so it is not asked.
   const lacksRoom = (host: CandidateHost) =>
     open.some((verdict) => verdict.host === host.id && verdict.reason === findLackOfRoom(workload, host));
   const present = await Promise.all(
@@ -216,7 +218,7 @@ async function askScheduler(
   });
 }
 
-/** Names the trash on the disk that lacks room for the workload. */
+/** Returns a hint about the trash on the disk that lacks room for the workload. */
 function trashHintFor(
   { records }: PlaceDeps,
   { needs: { disk } }: Workload,

@@ -12,7 +12,6 @@ export interface VolumeRequest {
   readonly options: Readonly<Record<string, string>>;
 }
 
-/** The requests about placement. */
 export interface Scheduling extends ContainerRanking {
   /**
    * Ranks all hosts for a volume, the best first.

@@ -1,4 +1,4 @@
-/** What the driver's calls and upkeep work with. `connectVolumes` in build.ts fills it in. */
+/** The dependencies of the driver's calls and of upkeep. `connectVolumes` in build.ts fills them in. */
 import type { Converger } from './converge/converge.js';
 import type { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';

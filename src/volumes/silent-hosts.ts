@@ -1,6 +1,6 @@
 /** Decides when a message may suggest to remove a host that does not answer. */
 
-/** Restarts and upgrades take less time. Before that, nobody should be told to give a host up. */
+/** Restarts and upgrades take less time. Before that, no message should advise removing the host. */
 const MAY_BE_LOST_SECONDS = 300;
 
 /** Returns the sentence that follows the advice to bring the host back. `silentSeconds` is null if that time is unknown. */

@@ -57,7 +57,8 @@ export function reservedError(
 
 /** Says for users why the files of a volume are incomplete. */
 export function describePopulating(name: string, { kind, snapshot }: PopulatingMark): string {
-  // For Docker, the name can mean the local volume that is being imported.
+  // The remedy avoids `docker volume rm`, because for Docker the name can mean the local volume that is being
+  // imported.
   const remedy =
     snapshot === undefined
       ? `docker openebs volume rm ${name}`
@@ -78,12 +79,10 @@ export function takenNameError(name: string): AppError {
   return new AppError('conflict', `volume ${name} already exists: choose another name`);
 }
 
-/** Says that the volume is being removed. */
 export function beingRemovedError(name: string, hint = 'try again in a moment'): AppError {
   return new AppError('conflict', `volume ${name} is being removed: ${hint}`);
 }
 
-/** Says that a drained host creates no volumes. */
 export function drainedNodeError(volume: string, host: string): AppError {
   return new AppError(
     'conflict',

@@ -1,6 +1,6 @@
 /**
  * The contract for moving a replica with its snapshots into another pool, of this host or of another one. The receiver pulls, in
- * passes. Each pass compares all data, and only blocks that differ travel. So the first pass, its repetition after a crash, and the
+ * passes. Each pass compares all data, and transfers only the blocks that differ. So the first pass, its repetition after a crash, and the
  * last pass are the same call. Each adapter passes test/contract/transfers-contract.ts.
  *
  * INVARIANTS
@@ -22,7 +22,7 @@ import type { Progress, Snapshot } from './snapshots.js';
 export interface Transfers {
   /**
    * Describes what a pass has to copy now.
-   * @throws what `Pool.verify` throws; `conflict` if the replica has data that would not travel
+   * @throws what `Pool.verify` throws; `conflict` if the replica has data that a move would not transfer
    */
   offer(ctx: Ctx, replica: Replica): Promise<Offer>;
   /**
@@ -38,7 +38,7 @@ export interface Transfers {
    */
   spaceFor(destination: Destination, offer: Offer): Promise<ClaimedBytes>;
   /**
-   * Runs one pass. A later call continues with what has arrived, whatever has ended this one.
+   * Runs one pass. However this call ends, a later one continues with the data that has arrived.
    * @throws what `send` throws; `no_space`; `conflict` if the pool has data of the volume already, also in its trash;
    * `invalid_argument` if the pool cannot store a replica of that size
    */
@@ -55,11 +55,11 @@ export interface Transfers {
 /** The replica that a transfer is to make. */
 export type Destination = Pick<Replica, 'pool' | 'volumeId' | 'isThick'>;
 
-/** A replica as its pool has found it. */
+/** Describes the source replica of a pass, as it is in its pool now. */
 export interface Offer {
   readonly sizeBytes: number;
   readonly generation: number;
-  /** The bytes of the live data that are no holes. Ceph counts whole objects, so fewer may arrive. */
+  /** The size of the live data without its holes. Ceph counts whole objects, so fewer bytes may arrive. */
   readonly dataBytes: number;
   /** The oldest first. */
   readonly snapshots: readonly Snapshot[];
@@ -75,7 +75,6 @@ export interface Part {
   readonly finalGeneration?: number | undefined;
 }
 
-/** What `receive` is to do. */
 export interface Pass {
   readonly offer: Offer;
   /** Calls `send` of the pool with the data. */
@@ -85,20 +84,18 @@ export interface Pass {
    * caller must keep new ones away for good, from before this pass.
    */
   readonly isLast: boolean;
-  /** Counts the bytes that were compared, whether they have travelled or not. */
+  /** Counts the bytes that were compared, whether they were transferred or not. */
   readonly progress: Progress;
 }
 
-/** The result of a pass. */
 export interface Received {
   readonly sizeBytes: number;
-  /** What the replica has after `adopt`: one more than its source. */
+  /** The generation of the replica after `adopt`: one more than that of its source. */
   readonly generation: number;
-  /** The bytes that differed, and have travelled. */
+  /** The bytes that differed, and were transferred. */
   readonly sentBytes: number;
 }
 
-/** Returns the error for a pool that has data of the volume already. */
 export function occupiedPool(pool: string): AppError {
   return new AppError(
     'conflict',
@@ -106,12 +103,10 @@ export function occupiedPool(pool: string): AppError {
   );
 }
 
-/** Returns the error for an adoption without a last pass. */
 export function incompleteTransfer(pool: string): AppError {
   return new AppError('not_found', `pool ${pool} has not received all data of the volume: move it again`);
 }
 
-/** Returns the error for a last pass whose offer is out of date. */
 export function outdatedOffer(): AppError {
   return new AppError('conflict', 'the volume was resized or rolled back during its move: move it again');
 }

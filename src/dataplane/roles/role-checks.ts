@@ -11,7 +11,6 @@ import type { HostPaths } from '../host-paths.js';
 import { JOB_PREFIX } from '../jobs/container-jobs.js';
 import { type RoleContainers, GROWER_PREFIX, parseRoleName } from './role-container.js';
 
-/** What is needed to find the roles that the engine has lost track of. */
 export interface ForgottenWatchDeps {
   readonly engine: Pick<Engine, 'answers' | 'ownContainers'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;

@@ -7,7 +7,9 @@ import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { connectUntrusted } from '../../lib/untrusted-files.js';
 
-/** The roles know the hash of their spec under this name. It has nothing to do with the generation of a replica. */
+/**
+ * The key under which roles report the hash of their spec. It is unrelated to the generation of a replica.
+ */
 export const HASH_KEY = 'generation';
 
 /** The status that a role container reports (plugin/roles/Role.pm). */
@@ -16,7 +18,7 @@ const reportedStatus = z.looseObject({
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
   /**
-   * Tells the errors apart on which the plugin acts: `port_taken`, `same_node_id`, `later_epoch`, `file_missing`, or `file_changed` if a target's file is not as it
+   * Identifies the errors that the plugin handles: `port_taken`, `same_node_id`, `later_epoch`, `file_missing`, or `file_changed` if a target's file is not as it
    * was when its initiator last used it.
    */
   code: z.string().nullish(),
@@ -95,7 +97,7 @@ export async function askRole(
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');
   const socket = connectUntrusted(socketPath).setEncoding('utf8');
-  // Not the timeout of the socket: a compromised role could extend that with each byte.
+  // Uses a timer instead of the socket's timeout, which a compromised role could extend with each byte.
   const timer = setTimeout(() => {
     socket.destroy(new AppError('deadline_exceeded', `${path.basename(directory)} ${NO_ANSWER}`));
   }, timeoutMs);
@@ -175,7 +177,7 @@ function parseStatus(line: string, socketPath: string): RoleStatus {
 }
 
 /**
- * Lets the role end the work that `hold` has requested.
+ * Releases a `hold`.
  * @throws `unavailable` if the device does not answer; the role continues
  */
 export type ReleaseHold = (ctx: Ctx) => Promise<void>;
@@ -241,7 +243,7 @@ async function askHolder({ signal }: Ctx, socketPath: string, device: string, re
   return { answer, release };
 }
 
-/** Returns the error for a mount or unmount that waits for its device in vain. */
+/** Returns the error for a mount or unmount whose device does not answer in time. */
 export function silentDeviceError(device: string, cause: unknown): AppError {
   const text = `${device} does not answer: check the host or the Ceph pool that stores the data of the volume, its disks, and the network to it`;
   return new AppError('unavailable', text, { cause });

@@ -83,7 +83,10 @@ const REPAIRS = {
   replaced: 'container was not running: recreated',
   forgotten: 'the Docker engine reported the running container as exited: recreated',
 } as const;
-/** The pause between two questions grows by this for each role that is starting: on a small host, many questions delay the starts. */
+/**
+ * The pause between two status requests grows by this for each role that is starting: on a small host, many
+ * requests delay the starts.
+ */
 const POLL_MS = 10;
 const MAX_POLL_MS = 80;
 let starting = 0;
@@ -331,7 +334,7 @@ function nextCommand(status: RoleStatus | null): 'wait' | 'status' {
   return status?.state === 'starting' ? 'wait' : 'status';
 }
 
-/** Ignores errors after the caller's time is over: the role's last status explains more than the aborted request. */
+/** Ignores errors after the caller's signal has aborted: the role's last status explains more than the aborted request. */
 function ignoreAfterAbort({ signal }: Ctx): (reason: unknown) => null {
   return (reason) => {
     if (signal.aborted) return null;

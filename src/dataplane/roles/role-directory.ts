@@ -27,7 +27,7 @@ export interface RoleSpec {
 export const SLEEP_MARKER = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
 const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
-/** Far more than any role has. What exceeds these limits is not read, so the spec counts as damaged. */
+/** Far more than any role needs. Anything beyond these limits is not read, so the spec counts as damaged. */
 const MAX_FILE_BYTES = 65_536;
 const MAX_SECRETS = 32;
 
@@ -137,7 +137,10 @@ export interface RoleObservation {
   readonly forgotten?: boolean;
 }
 
-/** Tells what the role containers of this host do. It never asks the Docker engine, which does not answer while it starts. */
+/**
+ * Reports the state of this host's role containers. It never asks the Docker engine, which does not answer
+ * while it starts.
+ */
 export interface RoleObserver {
   /** Reads the role's spec, and asks it for its status. */
   readonly observe: (ctx: Ctx, name: string) => Promise<RoleObservation>;

@@ -33,7 +33,6 @@ import {
 } from './target-container.js';
 import type { Targets, TargetSpec } from './targets.js';
 
-/** Creates the targets of this host. */
 export function createTargets(options: TargetOptions): Targets {
   const { roles, paths, image } = options;
   const keeper = new Keeper(options);
@@ -72,7 +71,8 @@ async function ensure(ctx: Ctx, options: TargetOptions, spec: TargetSpec): Promi
   const file = await prepare(options, spec, await observeTarget(ctx, options, spec));
   const container = targetContainer(options, spec, file);
   if (file.refusal !== undefined) {
-    // The previous initiator must lose the volume all the same. The target then fails, as it should.
+    // Updates the spec anyway, because the previous initiator must lose the volume. The target then fails,
+    // which is intended.
     await roles.updateSpec(ctx, container).catch(() => undefined);
     throw file.refusal;
   }
@@ -86,13 +86,16 @@ async function cutOff(ctx: Ctx, options: TargetOptions, spec: TargetSpec): Promi
   const admit = await readAdmission(roles, spec.volumeId);
   if (admit !== null) await recordLost(paths, spec.volumeId, admit.chapUser);
   const refusal = new AppError('conflict', `the target of volume ${spec.volume} must not serve its file`);
-  // The target then fails, as it should.
+  // The target then fails, which is intended.
   await roles
     .updateSpec(ctx, targetContainer(options, { ...spec, admit }, { refusal }))
     .catch(() => undefined);
 }
 
-/** Comes before each change of the spec, which makes the target forget why it has stopped. Chooses the file to serve. */
+/**
+ * Chooses the file to serve, and records a lost file. Call it before each change of the spec, because that
+ * change makes the target forget why it has stopped.
+ */
 async function prepare(
   options: TargetOptions,
   spec: TargetSpec,
@@ -138,7 +141,10 @@ async function releaseIfUnused(ctx: Ctx, paths: PoolPaths, spec: TargetSpec): Pr
   });
 }
 
-/** Volume ID -> the file that the plugin sees, if even a new target sees another one. */
+/**
+ * Volume ID -> identity of the backing file that the plugin sees, for volumes whose target sees another file
+ * even after it was recreated.
+ */
 type StaleFiles = Map<string, string | null>;
 
 async function recreate(
@@ -160,7 +166,8 @@ async function recreate(
       await recordLost(paths, volumeId, before.lastAccount);
   };
   const file = await prepare(options, spec, before);
-  // Before the removal, because the plugin may be killed then, and after it, because the target records its account when it stops.
+  // Records this twice: before the removal, because the plugin may be killed then, and after it, because the
+  // target records its account again when it stops.
   await rejectLast();
   // The new target fails too, because it rejects the last initiator.
   const recreated = roles.recreate(ctx, targetContainer(options, spec, file), rejectLast);
@@ -176,7 +183,11 @@ async function recreate(
   await recreated;
 }
 
-/** `before`: the target that served the former disk. A complete copy of that disk can be used at once. */
+/**
+ * Marks the backing file as outdated unless it has the last write to the former disk. So a complete copy of
+ * that disk can be used at once.
+ * @param before the target that served the former disk
+ */
 async function markIfOlderDisk(
   paths: PoolPaths,
   spec: TargetSpec,

@@ -11,7 +11,6 @@ import {
   parseRoleName,
 } from '../roles/role-container.js';
 
-/** What is needed to run the keeper. */
 export interface KeeperOptions {
   readonly roles: RoleContainers;
   readonly cluster: string;
@@ -21,7 +20,10 @@ export interface KeeperOptions {
 
 /** How long the keeper waits for its last unmounts when it stops. */
 const DRAIN_SECONDS = 20;
-/** After the keeper has not started, creates do without it for this long, because each attempt takes seconds. */
+/**
+ * After a failed start, creates continue without the keeper for this long, because each attempt takes
+ * seconds.
+ */
 const RETRY_MS = 60_000;
 
 /** Starts and repairs the keeper of this host. */
@@ -35,7 +37,7 @@ export class Keeper {
     this.#options = options;
   }
 
-  /** Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's time is over. */
+  /** Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's signal aborts. */
   start(ctx: Ctx): Promise<void> {
     return this.#locks.run(KEEPER_NAME, ctx.signal, async () => {
       if (performance.now() - this.#failedAt < RETRY_MS) return;
@@ -60,7 +62,8 @@ export class Keeper {
       await this.#run(ctx);
       this.#failedAt = -Infinity;
     } catch (reason) {
-      // A caller that has waited long for the lock says nothing about the keeper.
+      // A timeout of the caller, for example after a long wait for the lock, does not mean that the keeper
+      // has failed.
       if (!ctx.signal.aborted) this.#failedAt = performance.now();
       throw reason;
     }

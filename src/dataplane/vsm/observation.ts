@@ -80,7 +80,10 @@ async function hasLostItsFile(
   return hasLostFile(paths, replica, { ...use, isChanged });
 }
 
-/** A second mount replays the journal, and empties it when it ends: later writes of the initiator would vanish without an error. */
+/**
+ * Detects a second writer on the backing file. A second mount replays the journal, and empties it at its
+ * unmount. Later writes of the initiator would then vanish without an error.
+ */
 async function hasSecondWriter(
   { mounter, paths }: TargetOptions,
   replica: ReplicaKey,
@@ -138,7 +141,7 @@ function sleepOf(
   return marker === image && status === null ? 'yes' : 'partly';
 }
 
-/** Its initiator uses a deleted file. */
+/** True if the initiator uses a deleted file, so that only this target has the data. */
 function hasOnlyCopy({ status }: TargetObservation): boolean {
   return status?.file === '' && typeof status.admitted === 'string';
 }

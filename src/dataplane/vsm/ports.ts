@@ -1,4 +1,3 @@
-/** The ports of the targets. */
 import { once } from 'node:events';
 import net from 'node:net';
 import { AppError } from '../../errors.js';

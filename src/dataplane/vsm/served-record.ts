@@ -19,7 +19,7 @@ export interface ServedRecord {
 }
 
 const UNKNOWN: ServedRecord = { account: null, isLost: false };
-/** The words of a record: an account, a boot ID, numbers, and "-". */
+/** Matches a record, which consists of an account, a boot ID, numbers and "-". */
 const RECORD = /^[\w -]{0,400}(?=\n)/;
 
 function fileOf(paths: HostPaths, volumeId: string, name: string): string {

@@ -7,7 +7,6 @@ import { BACKING_FILE, backingDirectory } from '../pools/file/layout.js';
 import type { PoolPaths } from '../pools/file/pool-probe.js';
 import type { Admission, TargetSpec } from './targets.js';
 
-/** What is needed to run the targets of this host. */
 export interface TargetOptions {
   readonly roles: RoleContainers;
   readonly paths: PoolPaths;
@@ -29,7 +28,10 @@ export interface ServedFile {
   readonly name?: string | undefined;
   /** For a new initiator: identifies the file that the plugin has checked. The target may still have an earlier directory or disk. */
   readonly identity?: string | undefined;
-  /** Why it gets none. The spec still names the initiator, because it is also this host's record of the last attachment. */
+  /**
+   * Why the initiator gets no file. The spec still names the initiator, because the spec is also this host's
+   * record of the last attachment.
+   */
   readonly refusal?: AppError;
 }
 
@@ -38,7 +40,6 @@ export function servesInitiator({ admit, isDirect }: TargetSpec): boolean {
   return admit !== null && !isDirect;
 }
 
-/** Describes the container of a target. */
 export function targetContainer(
   options: TargetOptions,
   spec: TargetSpec,

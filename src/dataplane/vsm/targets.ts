@@ -32,7 +32,7 @@ export interface TargetSpec extends Replica {
 
 /** The targets of this host. Each serves one replica of a file pool to the initiator of its attachment. */
 export interface Targets {
-  /** Looks at the target of a replica. Works without the engine. */
+  /** Returns the state of a replica's target. Works without the engine. */
   observe(ctx: Ctx, replica: ReplicaKey): Promise<TargetObservation>;
   /**
    * Returns the initiator that the target admits, even if the target does not run. Null: none.

@@ -3,7 +3,10 @@
  * driver call, a change of its records, a Docker event, a change of its files or mounts, or reads and writes.
  */
 
-/** A check this soon after a change settles nothing: a program that has opened a file, for example, may not have used it yet. */
+/**
+ * A check this soon after a change does not settle the volume: for example, a program that has opened a file
+ * may not have used it yet.
+ */
 const SETTLE_MS = 5000;
 
 /** Tracks which volumes are settled, and when each has last changed. */

@@ -50,7 +50,7 @@ export class Converger {
       if (!isNew && (await this.#repairOrReject(ctx, situation))) continue;
       const steps = planSteps(situation.wanted, situation.observed);
       if (!(await this.#tryAll(ctx, steps, situation))) return;
-      // Nobody uses a new volume yet, so nothing follows the steps of a create, unless another host has removed it meanwhile.
+      // Nobody uses a new volume yet, so a create needs no further round, unless another host has removed it meanwhile.
       if (steps.length === 0 || (isNew && this.#deps.records.isReady(situation.wanted.volume))) return;
     }
     return this.#rejectAsUnstable(name);
@@ -72,7 +72,10 @@ export class Converger {
     return false;
   }
 
-  /** Records from before a move between two pools of this host would make the target give up its file. */
+  /**
+   * Corrects records from before a move between two pools of this host. With those records, the target would
+   * give up its file.
+   */
   async #reclaimFromOtherPool(ctx: Ctx, { wanted, observed }: ConvergeSituation): Promise<boolean> {
     const { volume, isStoredHere } = wanted;
     if (!isStoredHere || observed.hasData || !this.#deps.records.current) return false;
@@ -80,7 +83,7 @@ export class Converger {
     return reclaimVolume(ctx, this.#deps, volume, activeReplica(volume).state === 'ready' ? 'all' : 'host');
   }
 
-  /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works all the same. */
+  /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works without it. */
   async #tryAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<boolean> {
     try {
       await this.#executeAll(ctx, steps, situation);

@@ -27,7 +27,6 @@ import type { WantedVolume } from './wanted.js';
 /** What this host observes of a volume, for both plans. */
 export interface ObservedVolume extends ObservedStorage, ObservedUse {}
 
-/** A step of either plan. */
 export type ConvergeStep = StoringStep | UsingStep;
 
 /** These steps work only while the target matches the records. */
@@ -46,7 +45,9 @@ const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
   'markReady',
 ]);
 
-/** The volume works without these steps, so they come last, and their failure is not that of the convergence. */
+/**
+ * The volume works without these steps. So they come last, and their failure does not fail the convergence.
+ */
 export const OPTIONAL_STEPS: ReadonlySet<ConvergeStep> = new Set([
   'growReplica',
   'growMounted',
@@ -75,11 +76,14 @@ function planForUse(wanted: WantedVolume, observed: ObservedVolume): ConvergeSte
   if (storing.some((step) => BEFORE_ANY_USE.has(step))) return storing;
   if (next === undefined) return waitsToDetach(wanted, observed) ? [] : storing;
   if (!NEEDS_TARGET.has(next)) return wanted.isStoredHere ? withLocalSteps(next, wanted, observed) : using;
-  // Sleep comes last: it may fail, and the volume must work all the same.
+  // Sleep comes last, because it may fail, and the volume must work anyway.
   return storing.some((step) => step !== 'sleepTarget') ? storing : using;
 }
 
-/** While the engine stops or starts, the target stays as the device needs it. */
+/**
+ * True if the device waits to be detached, because the engine stops or starts. The target must not change
+ * meanwhile.
+ */
 function waitsToDetach({ volume, mounted, isUsedHere }: WantedVolume, { device }: ObservedVolume): boolean {
   return volume.status === 'ready' && !mounted && (isUsedHere || device.present);
 }

@@ -1,4 +1,4 @@
-/** What a step of a plan gets to know. */
+/** The input of each step of a plan. */
 import type { Ctx } from '../../context.js';
 import type { ObservedVolume } from './plan.js';
 import type { WantedVolume } from './wanted.js';
@@ -24,7 +24,10 @@ export interface ConvergeOptions {
   readonly detachNow?: boolean;
   /** No caller waits, so a target is started even if direct access does not need it, and an idle one is stopped. */
   readonly inBackground?: boolean;
-  /** Once it has aborted, no further step begins. Unlike the caller's signal, it lets the current step finish. */
+  /**
+   * After this signal aborts, no further step begins. Unlike the caller's signal, it lets the current step
+   * finish.
+   */
   readonly until?: AbortSignal;
 }
 

@@ -49,7 +49,8 @@ export class VolumeWork {
       // If another host has the same node ID, the records may mean that host.
       rejectIfDuplicateNode(this.#deps, name);
       await this.#converger.converge(ctx, name, options);
-      // Other successes prove little: after a failed mount, for example, the volume is released. The next check of the data decides.
+      // Only a successful mount clears the problem. Other successes prove little: for example, the release
+      // after a failed mount succeeds. Otherwise the next check of the data decides.
       if (options.newMount !== undefined) this.problems.delete(name);
     } catch (reason) {
       let failure = explainTimeout(reason);
@@ -80,7 +81,9 @@ export class VolumeWork {
     }
   }
 
-  /** Such a refusal is no problem of the volume: it works on the other host. */
+  /**
+   * True if the failure only means that another host uses the volume. That is not a problem of the volume.
+   */
   #isUsedElsewhere(name: string, failure: AppError): boolean {
     const { node, records } = this.#deps;
     const volume = failure.code === 'in_use' ? records.volume(name) : null;

@@ -91,7 +91,7 @@ function addressOf({ iqn, address, port }: TargetRecord): TargetAddress {
 
 /**
  * Returns a value that the plan guarantees.
- * @throws `internal` if it is missing all the same
+ * @throws `internal` if it is missing anyway
  */
 export function requirePlanned<T>(value: T | null, what: string): T {
   if (value !== null) return value;

@@ -27,7 +27,6 @@ import { z } from 'zod';
 import { quote } from '../../lib/text.js';
 import { parseVolumeName } from '../records/volume.js';
 
-/** What is needed to answer the calls of Docker. */
 export interface RouterDeps {
   readonly service: VolumeService;
   readonly log: Log;
@@ -49,7 +48,6 @@ function timeoutOf(path: string): number {
   return ['/VolumeDriver.Create', '/VolumeDriver.Mount'].includes(path) ? 110_000 : 50_000;
 }
 
-/** Creates the handler for all calls of the protocol. */
 export function createDriverRouter(deps: RouterDeps): Express {
   const app = express();
   app.disable('x-powered-by').disable('etag').enable('case sensitive routing').enable('strict routing');

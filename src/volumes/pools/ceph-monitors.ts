@@ -1,9 +1,9 @@
 /**
- * Keeps the addresses of Ceph's monitors current: in the record of each pool, from which every new client starts, and in the
- * initiators that run.
- *
- * Ceph tells only a client that is connected about a new monitor. So each host keeps one connected for each pool, and no replacement
- * is too fast for it. If no host has seen the change, the user repeats `pool create`.
+ * Keeps the addresses of Ceph's monitors current: in the record of each pool, which every new client uses,
+ * and in the running initiators.
+ * Ceph announces a new monitor only to connected clients. So each host keeps one client connected to each
+ * pool, and sees even a fast replacement of all monitors. If no host has seen the change, the user repeats
+ * `pool create`.
  */
 import { once } from 'node:events';
 import type { Ctx } from '../../context.js';
@@ -15,7 +15,6 @@ import { cephPoolShape } from '../../cluster/state/ceph-pool-record.js';
 import { activeReplica } from '../records/volume.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
-/** What is needed to follow the monitors. */
 export interface CephMonitorsDeps {
   readonly records: Pick<VolumeRecords, 'cephPools' | 'volumes'>;
   readonly ceph: Pick<CephClient, 'awaitAnswer'>;
@@ -55,7 +54,10 @@ async function updateInitiators(
   );
 }
 
-/** Without etcd, the record cannot follow yet. This goes on from the monitors that it has learned, and records the latest ones. */
+/**
+ * Follows the monitors of one pool. While etcd is unavailable, it continues with the monitors that it has
+ * learned, and records the latest ones afterwards.
+ */
 async function follow(ctx: Ctx, deps: CephMonitorsDeps, recorded: CephPool, retryMs: number): Promise<void> {
   let pool = recorded;
   let recording = new AbortController();
@@ -71,7 +73,10 @@ async function follow(ctx: Ctx, deps: CephMonitorsDeps, recorded: CephPool, retr
   }
 }
 
-/** Leaves a record that a user or another host has changed meanwhile. That change starts a new comparison with Ceph. */
+/**
+ * Records the monitors, unless a user or another host has changed the record meanwhile. That change starts a
+ * new comparison with Ceph.
+ */
 async function record(
   ctx: Ctx,
   { records: { cephPools } }: CephMonitorsDeps,

@@ -32,7 +32,6 @@ import { isStalled, type VolumeUse } from '../space/volume-use.js';
 import { volumeInUseError } from '../volume-errors.js';
 import { rejectIfUsed } from './pool-usage.js';
 
-/** What the Ceph pools work with. */
 export interface CephPoolsDeps {
   readonly node: string;
   readonly ceph: CephClient;
@@ -54,7 +53,6 @@ export interface CephPoolsDeps {
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
 }
 
-/** Checks `CephPoolRequest`. */
 export const cephPoolRequestShape = cephPoolShape.extend({
   isDefault: z.boolean().optional(),
   /** Takes the pool although another cluster has marked it. */
@@ -63,7 +61,7 @@ export const cephPoolRequestShape = cephPoolShape.extend({
 /** What `pool create` has found in Ceph's files. */
 export type CephPoolRequest = z.infer<typeof cephPoolRequestShape>;
 
-/** A Ceph pool, and how each host finds it now. Contains no secret. */
+/** A Ceph pool, and its state as each host sees it now. Contains no secret. */
 export interface CephPoolView {
   readonly name: string;
   /** The RBD pool, followed by `/NAMESPACE` if it has one. */
@@ -100,11 +98,10 @@ const ATTEMPTS = 8;
 const CUT_OFF_MS = 20_000;
 const RELEASE_MS = 10_000;
 
-/** The Ceph pools as users see and change them. */
 export class CephPools {
   readonly #life: Ctx;
   readonly #deps: CephPoolsDeps;
-  /** One trial at a time, because all trials of this host use the same images. */
+  /** One permission check at a time, because all checks of this host use the same images. */
   readonly #locks = new KeyedMutex();
   /** By pool. Callers share a check that is in progress, so that they do not wait for each other. */
   readonly #checks = new Map<string, Promise<CephHealth>>();
@@ -113,7 +110,7 @@ export class CephPools {
   /** The pools whose last write test has failed on this host. */
   readonly #unwritable = new Set<string>();
 
-  /** @param life other hosts can ask this one until its signal aborts */
+  /** @param life this host answers the requests of other hosts until its signal aborts */
   constructor(life: Ctx, deps: CephPoolsDeps) {
     this.#life = life;
     this.#deps = deps;
@@ -134,7 +131,7 @@ export class CephPools {
     return this.#deps.records.cephPools.has(name);
   }
 
-  /** Lets each host that runs check each pool. Costs nothing without a Ceph pool. */
+  /** Asks each running host to check each pool. Costs nothing without a Ceph pool. */
   list(ctx: Ctx): Promise<CephPoolView[]> {
     const pools = this.#deps.records.cephPools.all().sort((one, other) => one.name.localeCompare(other.name));
     return Promise.all(pools.map((pool) => this.#view(ctx, pool)));
@@ -148,7 +145,7 @@ export class CephPools {
   }
 
   /**
-   * Tries the pool, and adds it to the cluster. If it exists, it gets the new key and monitors. Returns what the user should know.
+   * Checks the pool and the permissions, and adds it to the cluster. If it exists, it gets the new key and monitors. Returns what the user should know.
    * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken; `unavailable`
    */
   create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
@@ -168,7 +165,7 @@ export class CephPools {
     });
   }
 
-  /** True if this host can read from a pool. It costs one call, unless this host has to show that its writes work again. */
+  /** True if this host can read from a pool. That costs one call. After a failed write test, it repeats that test instead. */
   async isReachable(ctx: Ctx, name: string): Promise<boolean> {
     const pool = this.#known(name);
     if (!pool) return false;
@@ -187,7 +184,7 @@ export class CephPools {
       for (const one of new Set([name, ...cephPools.all().map((pool) => pool.name)]))
         await cephPools.fetch(ctx, one);
       if (name !== 'default' && !this.#known(name)) throw missingPoolError(name);
-      // All records, so that two calls at once cannot leave two defaults.
+      // Writes all records, so that two concurrent calls cannot leave two defaults.
       return cephPools.write(
         ctx,
         cephPools.all().map((pool) => ({ ...pool, isDefault: pool.name === name })),
@@ -196,8 +193,7 @@ export class CephPools {
   }
 
   /**
-   * Resolves with true if this host cannot write to the pool, but the other one can. Both run the same test at the same time, so a fault
-   * of Ceph or of one image moves nothing. While no volume stalls and the pool answers, this costs one read.
+   * Resolves with true if this host cannot write to the pool, but the other one can. Both run the same test at the same time, so a fault of Ceph or of one image causes no failover. While no volume stalls and the pool answers, this costs one read.
    */
   async isCutOff(ctx: Ctx, name: string, other: string): Promise<boolean> {
     const { ceph, link } = this.#deps;
@@ -301,7 +297,10 @@ export class CephPools {
     return record;
   }
 
-  /** The name alone decides which store a volume has. */
+  /**
+   * Rejects the name of a pool that a host already has, because the name alone decides which kind of pool
+   * stores a volume.
+   */
   #rejectIfLocal(name: string): void {
     const { node, records } = this.#deps;
     const owners = [
@@ -394,7 +393,6 @@ function sourceOf({ namespace, rbdPool }: Pick<CephPool, 'namespace' | 'rbdPool'
   return namespace === '' ? rbdPool : `${rbdPool}/${namespace}`;
 }
 
-/** The error for a name that is no Ceph pool. */
 export function missingPoolError(name: string): AppError {
   return new AppError(
     'not_found',

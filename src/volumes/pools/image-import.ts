@@ -27,7 +27,6 @@ import type { VolumeService } from '../requests/volume-service.js';
 import { takenNameError } from '../volume-errors.js';
 import { missingPoolError } from './ceph-pools.js';
 
-/** What an import works with. */
 export interface ImageImportDeps extends OptionDeps {
   readonly node: string;
   readonly ceph: Ceph;
@@ -36,7 +35,6 @@ export interface ImageImportDeps extends OptionDeps {
   readonly service: Pick<VolumeService, 'mount' | 'unmount'>;
 }
 
-/** Checks `ImageImport`. */
 export const imageImportShape = z.strictObject({
   volume: z.string(),
   image: z
@@ -47,7 +45,7 @@ export const imageImportShape = z.strictObject({
 /** What `volume import --rbd-image` asks for. */
 export type ImageImport = z.infer<typeof imageImportShape>;
 
-/** The image has decided these. */
+/** The image already determines these options. */
 const FIXED_OPTIONS = ['size', 'fs', 'mkfs', 'uid', 'gid', 'mode', 'provision', 'from'];
 
 /**

@@ -22,7 +22,6 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import type { CephPools, CephPoolView } from './ceph-pools.js';
 import { rejectIfUsed } from './pool-usage.js';
 
-/** What the pools work with. */
 export interface PoolServiceDeps {
   readonly node: string;
   readonly paths: HostPaths;
@@ -46,7 +45,7 @@ const poolFacts = z.object({
   claimedBytes: z.number(),
   /** Null if that is not known. */
   hasInstantSnapshots: z.boolean().nullable(),
-  /** Why it cannot be used, or gets no new volumes; empty if all is well. */
+  /** Why it cannot be used, or gets no new volumes; empty if there is no problem. */
   problem: z.string(),
 });
 
@@ -65,7 +64,10 @@ export interface PoolRequest {
   readonly name: string;
   readonly size?: string | undefined;
   readonly device?: string | undefined;
-  /** Gets the image. Only root of this host names it, through the admin socket: it is in no record. */
+  /**
+   * The directory for the image. Only root of this host can name it, through the admin socket: it is in no
+   * record.
+   */
   readonly directory?: string | undefined;
 }
 
@@ -87,14 +89,13 @@ const UNKNOWN = {
   hasInstantSnapshots: null,
 };
 
-/** The pools as users see and change them. */
 export class PoolService {
   readonly #deps: PoolServiceDeps;
   readonly #managed: ManagedPools;
   /** One change at a time, so that two pools get neither the same device nor the same space. */
   readonly #locks = new KeyedMutex();
 
-  /** @param life other hosts can list the pools until its signal aborts */
+  /** @param life this host lists its pools for other hosts until its signal aborts */
   constructor(life: Ctx, deps: PoolServiceDeps) {
     this.#deps = deps;
     this.#managed = new ManagedPools(deps.mounts);

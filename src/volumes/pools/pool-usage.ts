@@ -1,4 +1,3 @@
-/** Says why a pool cannot be removed. */
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

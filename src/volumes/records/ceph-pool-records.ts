@@ -1,4 +1,3 @@
-/** The records of Ceph pools. */
 import type { Ctx } from '../../context.js';
 import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
 import { AppError } from '../../errors.js';
@@ -65,7 +64,9 @@ export class CephPoolRecords {
     return this.all().find(({ isDefault }) => isDefault === true)?.name;
   }
 
-  /** Conditions under which the volume may get its replicas: nobody has removed their Ceph pools meanwhile. */
+  /**
+   * Returns the conditions for writing this volume's replicas: nobody has removed their Ceph pools meanwhile.
+   */
   stillExistFor({ replicas }: VolumeRecord): Comparison[] {
     return replicas.flatMap(({ pool }) => {
       const entry = this.#cache.get(keys.cephPool(pool));

@@ -2,7 +2,7 @@
  * Reads and changes what the record of a volume says about its growth. Pure functions.
  *
  * A growth passes three sizes, each of which only rises: `wantedBytes` (a user or autogrow), the `sizeBytes` of the replica (the host
- * that stores it), and its `fileSystemBytes` (the host that mounts it). Only a size that the pool refuses is taken back.
+ * that stores it), and its `fileSystemBytes` (the host that mounts it). The only exception: `wantedBytes` is reset if the pool refuses the size.
  */
 import { formatSize } from '../../lib/size.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -47,7 +47,9 @@ export function withGrownReplica(volume: VolumeRecord, sizeBytes: number, genera
   return { ...withActiveReplica(withWantedSize(volume, sizeBytes), grown), hasGrown: true };
 }
 
-/** Takes back a size that the pool has refused, unless somebody has asked for another one meanwhile. */
+/**
+ * Resets the wanted size after the pool has refused it, unless somebody has asked for another size meanwhile.
+ */
 export function withRefusedSize(volume: VolumeRecord, sizeBytes: number, reason: string): VolumeRecord {
   if (volume.wantedBytes !== sizeBytes) return volume;
   const growthFailure = `cannot grow to ${formatSize(sizeBytes)}: ${reason}`;
@@ -70,7 +72,7 @@ export function withReplacedData(volume: VolumeRecord, fileSystemBytes: number):
   return { ...withGrownFileSystem(volume, formatted ? fileSystemBytes : Infinity), formatted };
 }
 
-/** Says for users how far a growth is, or why it has failed. Null: there is none. */
+/** Describes for users the progress of a growth, or why it has failed. Returns null if there is no growth. */
 export function describeGrowth(volume: VolumeRecord): string | null {
   const { growsAtNextMount, growthFailure = null, wantedBytes } = volume;
   if (mustReplicaGrow(volume)) return `the host that stores it is extending it to ${formatSize(wantedBytes)}`;

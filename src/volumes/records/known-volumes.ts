@@ -216,7 +216,7 @@ export class KnownVolumes {
     });
   }
 
-  /** Like `onChange`, but leaves out the changes that ask nothing of any host (`isBookkeeping`). */
+  /** Like `onChange`, but skips the changes that need no action from any host (`isBookkeeping`). */
   onRequest(listener: (names: readonly string[]) => void): void {
     this.cache.onChange((changed, former) => {
       const isRequest = (key: string) => {

@@ -34,8 +34,8 @@ export class Liveness {
   }
 
   /**
-   * Whether the node's plugin has stopped, and has left its heartbeat for the containers that still run there. Only for showing:
-   * such a node counts as alive, so that it keeps its volumes.
+   * True if the node's plugin has stopped, but has kept its heartbeat for the containers that still run
+   * there. This is only for display: such a node counts as alive, so that it keeps its volumes.
    */
   isStopped(node: string): boolean {
     const heartbeat = this.#alive.get(node);

@@ -15,7 +15,7 @@ export interface Place {
   readonly isShared?: boolean | undefined;
 }
 
-/** True if the replica is in this pool of this host. One in a shared pool is there for each host. */
+/** True if the replica is in this pool of this host. A replica in a shared pool matches every host. */
 export function isAt(
   replica: Pick<ReplicaRecord, 'node' | 'pool'>,
   { node, pool }: Pick<ReplicaRecord, 'node' | 'pool'>,
@@ -56,7 +56,7 @@ export function withoutReplicas(
 /** Returns the volume with one replica in this place, whose host has yet to accept it. */
 export function withCutoverReplica(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
   const before = activeReplica(volume);
-  // A Compose file still names the first pool.
+  // Marks the option `pool` as updated, because a Compose file still names the original pool.
   const updated =
     place.pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
   return { ...volume, updated, replicas: [{ ...before, ...recordOf(place), generation, state: 'cutover' }] };
@@ -71,7 +71,10 @@ export function withSwitchedReplicas(volume: VolumeRecord, place: Place, generat
   };
 }
 
-/** Returns the volume as containers can use it again. This ends the exclusive hold too, so that does not depend on the old host. */
+/**
+ * Returns the volume in the state in which containers can use it again. This also ends the exclusive hold, so
+ * that ending it does not depend on the old host.
+ */
 export function withAcceptedReplica(volume: VolumeRecord): VolumeRecord {
   const { reservation } = volume;
   return {

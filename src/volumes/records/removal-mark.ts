@@ -8,15 +8,20 @@ export interface RemovalOptions {
   readonly unlessReady?: boolean;
   /** Do nothing if a node has attached the volume after this revision. */
   readonly unlessUsedSince?: number;
-  /** Delete the data, as it always happens to a volume that was never ready. */
+  /**
+   * Deletes the data instead of moving it to the trash. That always happens to a volume that was never ready.
+   */
   readonly skipsTrash?: boolean;
-  /** The node that asks. In a shared pool it does the work. */
+  /** The node that requests the removal. In a shared pool, it also carries it out. */
   readonly node?: string;
-  /** Its TRASH_KEEP. */
+  /** The TRASH_KEEP of that node. */
   readonly keepMs?: number;
 }
 
-/** True if the record has to change. A removal that has begun can only change from keeping the data to deleting it, or its controller. */
+/**
+ * True if the record has to change. After a removal has begun, only two things can change: it can skip the
+ * trash, and it can get another controller.
+ */
 export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node }: RemovalOptions): boolean {
   const { status, goesToTrash } = volume;
   if (status !== 'removing') return status === 'creating' || unlessReady !== true;

@@ -34,7 +34,10 @@ export interface Decision {
 /** Writes to shared state and to the cache. Returns false if a condition was false. */
 type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
 
-/** Each host has these records in memory. They go by their number, so that a wrong clock does not remove them. */
+/**
+ * Each host keeps these records in memory. They expire by their number, not by their age, so that a wrong
+ * clock does not remove them.
+ */
 const MAX_EARLY_DELETIONS = 200;
 
 /** Reads from the cache. Each write returns false if another host has changed the records first. */
@@ -155,7 +158,7 @@ export class TrashRecords {
   }
 }
 
-/** Compares keys with the ID, because a restored volume can have any name. */
+/** Compares the keys that contain the ID, because a restored volume can have any name. */
 function stillDeleted(volumeId: string, known: DeletedVolume | null): Comparison[] {
   return [
     known?.isUnchanged ?? { key: keys.deletedVolume(volumeId), absent: true },

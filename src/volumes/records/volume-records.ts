@@ -92,8 +92,7 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * What the host that stores the volume reports about it; null: no problem, or the host does not run. Then its last report may be
-   * outdated: perhaps it had started once without the disk of its pool.
+   * What the host that stores the volume reports about it; null: no problem, or the host does not run. The last report of a stopped host may be outdated: perhaps it had started once without the disk of its pool.
    */
   async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
     const node = controllerOf(volume);
@@ -279,7 +278,8 @@ export class VolumeRecords extends KnownVolumes {
       throw new AppError('conflict', `volume ${name} is not created yet: try again in a moment`);
     if (reservation && reservation.operation !== own)
       throw this.#reservedError(name, reservation, 'conflict');
-    // A volume that had data before must stay open for the rollback that brings it back.
+    // A volume that had data before the failed population must still accept the rollback that restores that
+    // data.
     if (populating && populating.operation !== own && populating.snapshot === undefined)
       throw incompleteVolumeError(name, populating, 'conflict');
   }
@@ -517,7 +517,7 @@ export class VolumeRecords extends KnownVolumes {
 /** Identifies a volume: its name can later belong to another volume. */
 export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
 
-/** Returns the problems in a node's record, or undefined if the process that has reported them no longer runs. */
+/** Returns the problems in a node's record, or undefined if the process that reported them no longer runs. */
 function currentProblems(alive: Entry, node: Entry): NodeRecord['problems'] {
   const heartbeat = records.alive.decodeOrNull(alive);
   const report = records.node.decodeOrNull(node)?.problems;

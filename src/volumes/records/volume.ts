@@ -74,7 +74,7 @@ export function isShared(volume: VolumeRecord): boolean {
   return storingNode(volume) === null;
 }
 
-/** True if a target keeps a second writer from the data. Without one, each new user must fence the last. */
+/** True if a target prevents a second writer. Without a target, each new user must fence the previous one. */
 export function hasTarget(volume: VolumeRecord): boolean {
   return !isShared(volume);
 }
@@ -123,7 +123,10 @@ export function isRestoring(volume: VolumeRecord): boolean {
   return activeReplica(volume).state === 'restoring';
 }
 
-/** Returns the pool of the active replica. It has the data only on a host from which that `isReachableFrom`. */
+/**
+ * Returns the pool of the active replica. That pool has the data only on a host for which `isReachableFrom`
+ * is true.
+ */
 export function poolOf(pools: Pools, volume: VolumeRecord): Pool {
   return pools.of(activeReplica(volume).pool);
 }
@@ -140,7 +143,6 @@ export function optionsOf(volume: VolumeRecord): VolumeSpec {
   return { ...volume, pool, sizeBytes };
 }
 
-/** Returns the iSCSI name of the volume's target. */
 export function targetIqn(volumeId: string): string {
   return `${IQN_PREFIX}:${volumeId}`;
 }
@@ -194,8 +196,7 @@ export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): numbe
 
 /**
  * True if two records of a volume differ, but only in the fields of services, or in a reservation that holds
- * nothing. No plan reads these, and a check of the volume would keep its lock from the operation that has
- * changed them.
+ * nothing. No plan reads these fields. A check of the volume would only take the lock that the operation which changed them needs.
  */
 export function isBookkeeping(before: VolumeRecord, now: VolumeRecord): boolean {
   const plannedOf = (volume: VolumeRecord) =>

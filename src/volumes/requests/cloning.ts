@@ -108,7 +108,7 @@ function describeMismatch(
   return `a clone is stored on the host of its origin, ${records.nodeName(host)}. Leave node, constraint and affinity out`;
 }
 
-/** Returns the record of a new volume with what it takes from its origin beyond its options. */
+/** Marks the record of a new volume as a clone of `origin`. */
 export function asCloneOf(volume: VolumeRecord, origin: VolumeRecord): VolumeRecord {
   return { ...volume, cloning: { originId: origin.id } };
 }

@@ -35,7 +35,10 @@ import type { ServiceOptions } from '../../config/volume-options/volume-option.j
 
 /** How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as unavailable. */
 const HOST_MS = 25_000;
-/** The copy of a clone goes on after this time, but the create succeeds: Docker may wait only 30 s. Mounts then wait for the copy. */
+/**
+ * After this time the create succeeds, and the copy of a clone continues, because Docker may wait only 30 s.
+ * Mounts then wait for the copy.
+ */
 const COPY_MS = 20_000;
 const CANCEL_MS = 60_000;
 /** How long to wait while another host removes a volume that it could not create. */

@@ -241,7 +241,7 @@ export class LocalVolumeService implements VolumeService {
 
   /**
    * Waits while the volume is being created or removed, because it may be gone in a moment. Docker asks for the name before each
-   * create. If it hears that the volume exists, it reports success and sends no create. A clone can be without data for long.
+   * create. If the answer is that the volume exists, it reports success and sends no create. It does not wait for a clone, whose copy can take long.
    */
   async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
     const endsAt = performance.now() + SETTLE_MS;

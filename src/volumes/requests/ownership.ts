@@ -54,7 +54,7 @@ async function rejectIfOwnedBy(
     if (owners.length > 0) throw ownedError(deps, volume, owners);
     silent = answers.flatMap((answer) => (answer.isComplete ? [] : [answer.node]));
     if (silent.length === 0 && answers.length === others.length) return request;
-    // A host that has answered early may have got a container since.
+    // Asks all hosts again, because a host that answered early may have got a container since.
     if (silent.length === 0) {
       silent = others;
       continue;
@@ -91,7 +91,7 @@ async function askHost(
 ): Promise<Answer> {
   const report = await inventory.read(ctx, other);
   const isCurrent = report?.isCurrent(request) === true;
-  // Without a current list, a host that runs may just have removed the container.
+  // An outdated list counts only for an unavailable host. A running host may just have removed the container.
   const isValid = isCurrent || isUnavailable(liveness, other);
   const found = isValid ? (report?.containers ?? []) : [];
   return {

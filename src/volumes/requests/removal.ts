@@ -63,8 +63,9 @@ export async function removeVolume(
 }
 
 /**
- * Checks again if a container has used the volume during the check.
- * @throws `in_use` if that happens again and again
+ * Marks the volume as being removed. Repeats the ownership check if a container has used the volume during
+ * that check.
+ * @throws `in_use` if that keeps happening
  */
 async function markRemoving(
   ctx: Ctx,

@@ -60,7 +60,10 @@ export class StartingService implements VolumeService {
     this.#etcdStart = start.then(() => void (this.#etcdStart = null));
   }
 
-  /** A create or mount that runs out of time during the import names it: the step that it waited for may not know the cause. */
+  /**
+   * Makes a create or mount that times out during the image import name the import as the cause. The step
+   * that it waited for may not know that.
+   */
   waitsForImage(isImporting: () => boolean): void {
     this.#isImporting = isImporting;
   }

@@ -1,4 +1,7 @@
-/** Changes options of a volume that exists: `docker openebs volume update`. The hosts that they concern follow the record. */
+/**
+ * Changes options of an existing volume: `docker openebs volume update`. The hosts concerned apply the
+ * changed record.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

@@ -138,7 +138,7 @@ export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): stri
 }
 
 /**
- * These limits keep the host's record in etcd small. Beyond the first, other hosts only learn that there is a problem. Lost data
+ * These limits keep the host's record in etcd small. Beyond `MAX_TEXTS`, other hosts only learn that there is a problem. Lost data
  * is always reported in full: without the report, users cannot forget the volume (forgetting.ts).
  */
 const MAX_TEXTS = 50;

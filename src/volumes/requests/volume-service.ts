@@ -83,7 +83,7 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly attachedHost?: string;
   /** Until the next mount, the target accepts only this address: hosts that left the cluster may know the CHAP account. */
   readonly admittedFrom?: string;
-  /** How this host has the volume attached: direct or iscsi; empty: not attached. */
+  /** How this host has the volume attached: direct, iscsi or shared; empty: not attached. */
   readonly access?: string;
   readonly mountsHere?: number;
   /** Used space. This and the next three are the last measurement of any host; missing: there is none. */

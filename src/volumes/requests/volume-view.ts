@@ -136,7 +136,7 @@ function readRelated({ extensions, records }: ServiceDeps, volume: VolumeRecord)
   }
 }
 
-/** The host of the target knows more than its record, which it writes a moment later. */
+/** The target's host prefers its own observation, because it updates the record a moment later. */
 function vsmOf(
   { converger }: ServiceDeps,
   { volumeId, node, isAsleep }: TargetRecord,

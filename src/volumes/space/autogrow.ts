@@ -7,7 +7,6 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import { withController } from '../records/volume.js';
 import type { Use, VolumeUse } from './volume-use.js';
 
-/** What autogrow works with. */
 export interface AutogrowDeps {
   readonly node: string;
   readonly records: Pick<VolumeRecords, 'volumes' | 'holder' | 'change'>;

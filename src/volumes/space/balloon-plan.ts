@@ -4,7 +4,7 @@
  *
  * INVARIANT: after a plan is applied, all volumes together can take at most the free space of the disk minus a reserve. A write
  * reduces the free space of the volume and of the disk equally. So the plan stays valid until the free space of the disk
- * changes for another reason, even while the plugin does not run. Only a trash can stand in for a part of the reserve (`loanFromReserve`).
+ * changes for another reason, even while the plugin does not run. Only the trash can replace a part of the reserve (`loanFromReserve`).
  */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
@@ -26,9 +26,15 @@ const GIB = 2 ** 30;
 const GIVEN = 0.9;
 const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
-/** Writers get at most this part of the space in advance, because an idle volume can begin to write at any time. */
+/**
+ * Active writers get at most this part of the space in advance, because an idle volume can begin to write at
+ * any time.
+ */
 const MAX_URGENT = 0.75;
-/** However fast they are, writers take nothing from the trash while they have this much, or as much as the reserve. They may stop before. */
+/**
+ * However fast they are, writers cause no purge while they have this much space, or as much as the reserve if
+ * that is more. They may stop writing before they need more.
+ */
 const AHEAD_BYTES = 256 * MIB;
 /** The part of the reserve that volumes never get. */
 const UNLENT_BYTES = 32 * MIB;
@@ -59,8 +65,8 @@ export function volumeSpace(
 }
 
 /**
- * Returns the balloon sizes if the balloons of some volumes keep their size. Then the others leave them what they can take,
- * unless the disk does not have that much anyway.
+ * Returns the balloon sizes for the case that some balloons keep their size. The other volumes then leave
+ * room for all that those can take, unless the disk does not have that much anyway.
  */
 export function planAround(
   disk: PoolSpace,
@@ -138,8 +144,7 @@ export function demandOnTrash(
 }
 
 /**
- * Returns how much of its reserve a disk lends to its volumes, so that they have `leastBytes` without a purge. The trash covers
- * the loan: it gives way when a volume writes into that space.
+ * Returns how much of its reserve a disk lends to its volumes, so that they have `leastBytes` without a purge. The trash secures the loan: it is purged when a volume writes into that space.
  */
 export function loanFromReserve(
   disk: PoolSpace,

@@ -1,11 +1,11 @@
 /**
  * Resizes the balloons of volumes that this host has mounted. On a busy disk a resize can take seconds. It then continues in the
- * background: while balloons.ts waited for it, no other balloon would follow the free space of the disk.
+ * background: if balloons.ts waited for it, no other balloon would follow the free space of the disk.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
 
-/** A resize is given up after this time. The balloon keeps what it has got. */
+/** A resize is canceled after this time. The balloon keeps the size that it has reached. */
 export const RESIZE_MS = 5000;
 /** How long a caller waits for a resize. */
 const WAIT_MS = 250;

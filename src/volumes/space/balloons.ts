@@ -40,7 +40,6 @@ import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
 import { SlowedWriters } from './slowed-writers.js';
 
-/** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly pools: Pools;
   readonly trash: Pick<Trash, 'reclaim' | 'relieve' | 'pools' | 'bytesOnDiskOf'>;
@@ -81,8 +80,9 @@ const LOW_PAUSE_MS = 250;
 /** The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each check measures. */
 const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
 /**
- * The plugin cannot see a write that has failed. So beside a trash, the mounted volumes keep this much space, in which a writer shows
- * itself. The writes of another host show only when they leave its memory.
+ * The plugin cannot see failed writes. So on a disk with a trash, the mounted volumes keep this much free
+ * space, in which the plugin can detect a writer. The writes of another host become visible only when they
+ * leave its memory.
  */
 const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
 /**
@@ -90,7 +90,7 @@ const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8
  * of another host changes even later, because its size goes through shared state.
  */
 const LEAD = { local: 2, remote: 3 };
-/** A volume with less free space has run into its balloon. */
+/** A volume with less free space counts as full. */
 const FULL_BYTES = 4 * 2 ** 20;
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
@@ -165,7 +165,10 @@ export class Balloons {
     this.#schedule(this.#pauseAfter(disk));
   }
 
-  /** Also waits for slow resizes, because a container writes as soon as its mount is answered. */
+  /**
+   * Rebalances the balloons, and also waits for slow resizes, because a container writes as soon as its mount
+   * is answered.
+   */
   async #keepBeforeUse(ctx: Ctx, diskId: string, pool: string): Promise<void> {
     const resizes = this.#resizesOn(diskId);
     for (let round = 1; round <= ROUNDS && !ctx.signal.aborted; round++) {
@@ -176,7 +179,10 @@ export class Balloons {
     }
   }
 
-  /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
+  /**
+   * Grows a huge balloon in advance, by the space that the disk could not provide even to this volume alone.
+   * The balloons of other volumes do not wait for that.
+   */
   async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: FileSystemSpace): Promise<void> {
     const { fileSystems, paths, pools } = this.#deps;
     const file = await poolOf(pools, volume).usage(replicaOf(volume));
@@ -244,7 +250,7 @@ export class Balloons {
     if (hasChanged || this.#usedPools === null)
       this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
-    // A pool that has nothing but trash must also make room for other programs in time.
+    // Includes pools that contain only trash, because they must also make room for other programs in time.
     for (const pool of new Set([...this.#usedPools, ...this.#deps.trash.pools()])) {
       // Skips a missing pool: the Status of its volumes reports it.
       const disk = await this.#findDisk(pool);
@@ -292,7 +298,10 @@ export class Balloons {
     return disks.some((disk) => disk?.id === diskId);
   }
 
-  /** The free space of the disk does not show writes that are still in memory, nor that a writer has stopped. */
+  /**
+   * Measures the volumes, because the free space of the disk shows neither writes that are still in memory
+   * nor that a writer has stopped.
+   */
   async #haveWritersChanged(diskId: string, pool: string): Promise<boolean> {
     const plan = this.#plans.get(diskId);
     if (plan?.hasBalloons !== true || (!this.#hasTrash() && plan.urgentBytes === 0)) return false;
@@ -337,7 +346,7 @@ export class Balloons {
     });
   }
 
-  /** The trash gives its space back before a writer runs out of it. */
+  /** Measures the disk, and first purges from the trash if a writer is about to run out of space. */
   async #measureAfterReclaim(
     ctx: Ctx,
     pool: string,
@@ -446,7 +455,8 @@ export class Balloons {
     if (!file) return null;
     const { allocatedBytes: allocated, idleBytes: idle } = file;
     if (!space) {
-      // Its file system cannot be measured from here. What is allocated contains all that it has written.
+      // The file system cannot be measured from this host. The allocated blocks include all that it has
+      // written.
       const free = Math.max(0, sizeBytes - idle - allocated - balloon);
       const claim = volumeSpace({ free, balloon, used: 0 }, file, sizeBytes);
       const used = idle + allocated;
@@ -474,8 +484,10 @@ export class Balloons {
 }
 
 /**
- * Adds volumes whose balloons must not grow now to `stuck`. They are those whose deleted files still take space on the disk
- * (ReturningSpace), unless the disk has too little space, and those that the disk cannot even give the space to grow.
+ * Returns the balloons to resize. Adds the volumes whose balloons must not grow now to `stuck`:
+ * - those whose deleted files still take space on the disk (ReturningSpace), unless the disk has too little
+ * space;
+ * - those for which the disk lacks even the space for the metadata of a larger balloon.
  */
 function changesOf(
   disk: PoolDisk,

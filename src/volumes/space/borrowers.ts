@@ -1,6 +1,9 @@
-/** Finds the volumes that write into space which they have from the reserve of their disk (`loanFromReserve`), however slowly. */
+/**
+ * Finds the volumes that write, however slowly, into space that they have borrowed from the reserve of their
+ * disk (`loanFromReserve`).
+ */
 
-/** Less may be the metadata of an idle file system. */
+/** Smaller writes may be only the metadata of an idle file system. */
 const WRITTEN_BYTES = 2 ** 20;
 
 /** A measurement of a mounted volume. */
@@ -17,7 +20,7 @@ export class Borrowers {
 
   /**
    * Adds a measurement, and returns the volumes that have written since the first one.
-   * @param volumes all of the disk; none if it has space for them
+   * @param volumes all volumes on the disk; empty if the disk has enough space for them
    */
   note<Volume extends Borrower>(diskId: string, volumes: readonly Volume[]): Volume[] {
     const earlier = this.#before.get(diskId);

@@ -65,7 +65,7 @@ export async function queryPoolSpace(
   throw new AppError('unavailable', text);
 }
 
-/** Tells other hosts what the next record of this host will say about its pools. */
+/** Answers other hosts with the current state of this host's pools, before its record has it. */
 export function serveHostPools(ctx: Ctx, link: LinkRoutes, read: () => Promise<NodeRecord['pools']>): void {
   // One read at a time: on a disk that hangs, each would block threads.
   link.serveRequest(ctx, hostPoolsRoute, reuseFor(0, read));

@@ -2,7 +2,10 @@
 
 /** Writes of this time count as recent. */
 const WINDOW_MS = 3000;
-/** Also if they are older than the window: a busy host, or a Ceph pool, is measured less often. */
+/**
+ * This many samples are kept even if they are older than the window: a busy host or a Ceph pool is measured
+ * less often.
+ */
 const MIN_SAMPLES = 3;
 
 interface Sample {
@@ -24,7 +27,7 @@ export class RecentWrites {
   /**
    * Adds a measurement, and returns the bytes that were written in the last moments. A single jump does not count: a program that has
    * allocated a file is not about to do it again.
-   * @param isFull no space is left. Then a jump counts too: its program has probably wanted more
+   * @param isFull no space is left. Then a jump counts too, because its program probably wanted to write more
    */
   note(key: string, usedBytes: number, isFull = false): number {
     const atMs = performance.now();
@@ -36,7 +39,7 @@ export class RecentWrites {
     this.#samples.set(key, samples);
     const steps = samples.slice(1).map((one, index) => one.usedBytes - (samples[index]?.usedBytes ?? 0));
     const [largest = 0, second = 0] = steps.filter((step) => step > 0).sort((one, other) => other - one);
-    // Files that were deleted meanwhile make room for as much again.
+    // Deletions are subtracted, because they make room for the same amount of writes.
     const total = steps.reduce((sum, step) => sum + step, 0);
     return Math.max(0, isFull ? total : total - (largest - second));
   }

@@ -12,7 +12,6 @@ import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { hasTarget, isStoredOn, replicaOf } from '../records/volume.js';
 
-/** What the balloons of volumes with two hosts work with. */
 export interface RemoteBalloonsDeps {
   readonly node: string;
   readonly records: Pick<
@@ -31,7 +30,7 @@ export interface RemoteBalloonsDeps {
 }
 
 const STEP_MS = 5000;
-/** The file takes some more blocks than its size, for the list of its blocks. */
+/** The balloon file occupies a few more blocks than its size, for its block map. */
 const MIN_CHANGE_BYTES = 2 ** 20;
 /** Pause before a size that could not be applied is tried again. */
 const RETRY_MS = 15_000;
@@ -89,7 +88,8 @@ export class RemoteBalloons {
   /** Returns null if the balloon must keep its size in this round. */
   #recordedBytes(volume: VolumeRecord): number | null {
     const { records, liveness } = this.#deps;
-    // Only the record of a target asks for a balloon. But a move into a shared pool brings one along, also inside of snapshots.
+    // Only the record of a target requests a balloon. But a volume that has moved into a shared pool may
+    // still contain one, as may its snapshots.
     if (!hasTarget(volume)) return 0;
     const target = records.readableTarget(volume.id);
     // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).
@@ -108,7 +108,8 @@ export class RemoteBalloons {
       const [space] = await fileSystems.measure([{ mountpoint, sizeBytes: fileSystemBytesOf(volume) }]);
       if (!space) return;
       const { free, balloon, used } = space;
-      // The host with the data does not know which part of the free space this file system keeps for itself, or has not grown into yet.
+      // The host with the data does not know how much space this file system reserves for itself, or has not
+      // grown into yet.
       const kept = sizeBytes - free - balloon - used;
       const wanted = Math.min(Math.max(0, recorded - kept), balloon + free);
       if (Math.abs(wanted - balloon) >= MIN_CHANGE_BYTES)

@@ -1,12 +1,15 @@
 /**
- * Slows down the writers that wait for the space of the trash. A purge waits for the same disk as they do, so at full speed they would use
- * up their space before it has ended.
+ * Slows down writers that wait for space from the trash. A purge competes with them for the same disk, so at
+ * full speed they would run out of space before it ends.
  */
 import type { Ctx } from '../../context.js';
 import type { BalloonResizes } from './balloon-resizes.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
 
-/** The volumes of one disk that are slowed down. They get their speed back at the disposal, when their balloons have the new size. */
+/**
+ * The slowed volumes of one disk. Disposal waits until their balloons have the new size, and then restores
+ * their speed.
+ */
 export class SlowedWriters implements AsyncDisposable {
   readonly #deps: Pick<RemoteBalloonsDeps, 'paths' | 'fileSystems'>;
   readonly #resizes: Pick<BalloonResizes, 'awaitAll'>;

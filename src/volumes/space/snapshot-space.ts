@@ -1,5 +1,5 @@
 /**
- * Decides whether a pool can bear a snapshot, a rollback, a clone or a move, and takes the space from the free space of its volumes.
+ * Decides whether a pool has room for a snapshot, a rollback, a clone or a move, and takes the space from the free space of its volumes.
  *
  * A copy takes its space at once. Shared blocks take the same space later, when the volume overwrites them
  * (dataplane/pools/claims.ts). So both are refused unless the pool has that space now.
@@ -19,7 +19,6 @@ import type { Trash } from '../trash/trash.js';
 import { enoughFreeBytes } from './balloon-plan.js';
 import type { Balloons } from './balloons.js';
 
-/** What the space for snapshots works with. */
 export interface SnapshotSpaceDeps {
   readonly pools: Pools;
   readonly trash: Pick<Trash, 'hint'>;
@@ -33,7 +32,9 @@ export interface SnapshotSpaceNeed {
   readonly volume: VolumeRecord;
   /** The snapshot from which a rollback or a clone takes its data. */
   readonly source?: Pick<Snapshot, 'allocatedBytes'>;
-  /** Nobody has asked for it just now, so it may take at most half of the pool's free space. */
+  /**
+   * True if a schedule takes the snapshot, not a user. Then it may use at most half of the pool's free space.
+   */
   readonly isRoutine?: boolean;
 }
 
@@ -42,7 +43,7 @@ export interface Room extends Disposable {
   /** Reports the progress of a copy, so that its space does not count twice. */
   readonly progress: Progress;
   /**
-   * Checks that the pool can bear what the volume shares now: it may have written more before its freeze. Call it after the thaw.
+   * Checks that the pool has room for what the volume shares now: it may have written more before its freeze. Call it after the thaw.
    * @throws `no_space`: then discard the capture
    */
   confirm(ctx: Ctx): Promise<void>;
@@ -140,7 +141,7 @@ export class SnapshotSpace {
     const pool = this.#deps.pools.of(replica.pool);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     const before = await pool.disk();
-    // Counting takes time, and the last counts can only be too high.
+    // Recounts only if space is short, because counting takes time and the last counts can only be too high.
     if (missingOn(before) > -enoughFreeBytes(before)) await pool.recountClaims();
     const disk = await pool.disk();
     if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
@@ -207,7 +208,8 @@ function leastFreeBytes(disk: PoolDisk): number {
 function neededBytes({ isRoutine }: Request, disk: PoolDisk, newBytes: number): number {
   const clearOfReserve = disk.freeBytes + shortfallOf(disk);
   if (isRoutine === true) return clearOfReserve + 2 * newBytes;
-  // So a volume that has filled its pool can still be rolled back.
+  // Without new claims, half of the reserve is enough. So a volume that has filled its pool can still be
+  // rolled back.
   return newBytes === 0 ? leastFreeBytes(disk) : clearOfReserve + newBytes;
 }
 

@@ -12,7 +12,6 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode, activeReplica } from '../records/volume.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
 
-/** What is needed to write and read the reports about space. */
 export interface SpaceReportsDeps {
   readonly node: string;
   readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder' | 'readableTarget'>;
@@ -24,7 +23,10 @@ export type Spaces = NonNullable<NodeRecord['spaces']>;
 
 /** A smaller change of the used space is not reported. */
 const MIN_CHANGE = 0.01;
-/** The files can be tiny beside the metadata. Their size only has to show a sharp drop. */
+/**
+ * The limit for the size of the files. It is larger, because the files can be tiny compared with the
+ * metadata, and only a sharp drop matters.
+ */
 const MIN_DATA_CHANGE = 0.05;
 /** Time between two reports about a volume that is written all the time. */
 const BUSY_MS = 30_000;
@@ -82,7 +84,7 @@ export class SpaceReports {
     }
     const existing = new Set(volumes.map(({ id }) => id));
     const isRemoved = (id: string) => records.complete && !existing.has(id);
-    // An outdated report must go: it would count again when the host with the newer one leaves the cluster.
+    // An outdated report must be removed: it would count again when the host with the newer one leaves the cluster.
     const isCurrent = (id: string, { epoch }: SpaceReport) =>
       !isRemoved(id) && epoch >= (this.#newest(id, nodes)?.epoch ?? 0);
     for (const [id, { report }] of this.#own) if (!isCurrent(id, report)) this.#own.delete(id);

@@ -17,7 +17,6 @@ import { fileSystemBytesOf } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isShared, isStoredOn } from '../records/volume.js';
 
-/** What is needed to measure the mounted volumes. */
 export interface VolumeUseDeps {
   readonly node: string;
   readonly records: Pick<VolumeRecords, 'volumes'>;
@@ -35,7 +34,7 @@ export interface Use extends Omit<Measured, 'device'> {
   readonly sizeBytes: number;
   /** How long reads or writes have been waiting while none completed. */
   readonly stalledMs: number;
-  /** The volume cannot store more, because its pool cannot. */
+  /** The volume cannot store more, because its pool is full. */
   readonly isPoolFull: boolean;
   readonly isStoredHere: boolean;
   /** Its pool has no host. */
@@ -52,7 +51,7 @@ interface SeenActivity {
   readonly sinceMs: number;
 }
 
-/** What was measured, and the activity of its device before. */
+/** A measurement, with the activity of the device just before it. */
 interface Measurement extends Measured {
   readonly activity: string | undefined;
   readonly sizeBytes: number;

@@ -74,7 +74,7 @@ async function recordAttachment(
   return true;
 }
 
-/** True if the target has a later epoch than the records, or the same one with another secret: each epoch has its own. */
+/** True if the target has a later epoch than the records, or the same one with another secret: each epoch has its own secret. */
 function isAhead(served: Admission, records: VolumeRecords, volume: VolumeRecord): boolean {
   const attachment = records.attachment(volume.id);
   if (volume.status !== 'ready') return false;

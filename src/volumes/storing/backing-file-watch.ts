@@ -15,7 +15,10 @@ export class BackingFileWatch {
   #isServing = true;
   /** Volume ID -> identity of its backing file at the last check. */
   readonly #files = new Map<string, string>();
-  /** By ID: volumes into whose backing file a program has written, until the pool has a marker for that. It may be full. */
+  /**
+   * By ID: the volumes whose backing file another program has written to. An entry stays until the marker is
+   * stored, which can fail in a full pool.
+   */
   readonly #written = new Map<string, { readonly volume: VolumeRecord; isConfirmed: boolean }>();
 
   constructor(deps: ServiceDeps) {
@@ -80,7 +83,10 @@ export class BackingFileWatch {
     return endangered;
   }
 
-  /** Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here. */
+  /**
+   * True if the volume needs a check at once. Another host must not continue to use a replaced directory or
+   * disk that the target still has open, or a file that is mounted here.
+   */
   async #isEndangered(volume: VolumeRecord): Promise<boolean> {
     const { node, work } = this.#deps;
     if (!isStoredOn(volume, node)) return false;
@@ -116,7 +122,10 @@ export class BackingFileWatch {
     return file ?? (await targets.observe(background, replica)).linkedFile;
   }
 
-  /** A write does no harm if it went to another file than that of the device, or if there is no device. Never rejects. */
+  /**
+   * Marks the backing file as overwritten. Skips that if the write went to another file than that of the
+   * device, or if there is no device. Never rejects.
+   */
   async #markWritten(id: string): Promise<void> {
     const { background, protection } = this.#deps;
     const written = this.#written.get(id);

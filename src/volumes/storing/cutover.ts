@@ -1,11 +1,10 @@
 /**
- * The new host's part in the switch of a move: accepts the data when the records name it, and corrects records that are older than
- * that. The caller holds the volume's lock.
- *
+ * The new host's part in the switch of a move. It accepts the data when the records name this host, and
+ * corrects records from before the move. The caller holds the volume's lock.
  * INVARIANTS
- * - A replica has its note of cutover before it has a writer, and gets it only after the records have named it.
- * - Each replica of an earlier generation had a mark by then (services/moves/departures.ts). So the note with the highest generation is the
- *   volume, whatever the records say.
+ * - A replica gets its cutover note after the records have named it, and before it has a writer.
+ * - By then, each replica of an earlier generation has a move mark. So the replica whose note has the highest
+ * generation is the volume, whatever the records say.
  */
 import type { Ctx } from '../../context.js';
 import type { PoolScope } from '../../dataplane/pools/pools.js';
@@ -16,7 +15,6 @@ import type { VolumeDeps } from '../deps.js';
 import { isInCutover, isAt, type Place, withAcceptedReplica, withCutoverReplica } from '../records/moving.js';
 import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';
 
-/** What the new host of a volume works with. */
 export type CutoverDeps = Pick<
   VolumeDeps,
   'node' | 'pools' | 'records' | 'targets' | 'targetAddress' | 'targetPorts'
@@ -31,7 +29,8 @@ export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: V
   const replica = replicaOf(volume);
   const pool = pools.of(replica.pool);
   const { generation } = replica;
-  // This host is the old one, if the new one was lost before it had accepted the data.
+  // If the new host was lost before it accepted the data, this is the old host again, and its replica has a
+  // mark.
   await pool.moveMarks.unmark(replica);
   await pool.transfers.adopt(ctx, replica);
   await pool.verify(replica);
@@ -44,8 +43,8 @@ export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: V
 }
 
 /**
- * Records a pool that this host reaches as that of the volume, if a move has brought it there after the time of the records. The
- * records must be current. Returns true if it has changed them.
+ * Corrects the records if they are older than a move of the volume into a pool that this host reaches. The
+ * cached records must be current. Returns true if it has changed them.
  */
 export async function reclaimVolume(
   ctx: Ctx,

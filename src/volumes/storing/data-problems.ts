@@ -53,7 +53,7 @@ export async function findDataProblem(
   const openFile = await findOpenFile(ctx, deps, volume);
   const replaced = await findReplacedFile(deps, volume, openFile);
   if (replaced !== null) {
-    // A full or read-only pool cannot store the marker. The user needs the warning all the more.
+    // A full or read-only pool cannot store the marker. The user must get the warning anyway.
     if (openFile !== undefined)
       await deps.protection.markOutdated(replica, openFile).catch((err: unknown) => {
         ctx.log.warn({ volume: volume.name, err }, 'cannot mark the backing file of the volume as outdated');

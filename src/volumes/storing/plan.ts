@@ -112,7 +112,7 @@ function mustLeaveTrash(volume: VolumeRecord, { hasData, isInTrash }: ObservedSt
   return isRestoring(volume) ? !hasData || isInTrash === true : !hasData && isInTrash === true;
 }
 
-/** The records go last, so that a crash leaves no data without a record. */
+/** The records are removed last, so that a crash leaves no data without a record. */
 function planRemoval({ goesToTrash }: VolumeRecord, { target, hasTrash }: ObservedStorage): StoringStep[] {
   if (target.present) return ['removeTarget'];
   const isKept = goesToTrash === true && hasTrash === true;
@@ -129,7 +129,7 @@ function planTarget({ hasData, target }: ObservedStorage, isUnused: boolean): St
 }
 
 /**
- * Plans the growth of the replica. Only a target that matches the records can tell that growth from a foreign write: one that is
+ * Plans the growth of the replica. Only a target that matches the records can distinguish that growth from a foreign write: one that is
  * stopped would later find its file changed, and reject its initiator.
  */
 export function planReplicaGrowth({ growsReplica, target }: ObservedStorage): StoringStep[] {

@@ -9,12 +9,11 @@ import type { VolumeDeps } from '../deps.js';
 import { withGrownReplica, withRefusedSize } from '../records/growth.js';
 import { replicaOf } from '../records/volume.js';
 
-/** What the growth of a replica works with. */
 export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'pools' | 'trash'>;
 
 /**
  * Returns the size that the replica should have. Its data is larger than the records say after a crash in the middle of a growth, and
- * after a restore of older records. Then the data counts, because its file system may already use all of it.
+ * after a restore of older records. Then the size of the data applies, because its file system may already use all of it.
  */
 export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number | null): number {
   const { maxBytes, multipleBytes } = sizeLimits;

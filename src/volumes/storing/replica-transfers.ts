@@ -11,7 +11,6 @@ import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../cluster/link/link.js';
 import type { Room, SnapshotSpace } from '../space/snapshot-space.js';
 
-/** What the receiving host works with. */
 export interface PullDeps {
   readonly link: Pick<LinkCalls, 'request' | 'tunnel'>;
   readonly pools: Pools;

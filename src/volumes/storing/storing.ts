@@ -109,7 +109,7 @@ export class Storing {
     const pool = pools.of(replica.pool);
     const isSettled = volume.status === 'ready' && !isRestoring(volume);
     const isInPlace = isSettled && !isInCutover(volume);
-    // The steps of using must not wait for the pool: each question takes long, and a pool that is down must not keep a device here.
+    // The steps of using must not wait for the pool: each request is slow, and a pool that is down must not prevent a detach.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
     const storedBytes = await pool.sizeOf(replica);
@@ -246,7 +246,10 @@ export class Storing {
     await records.changeTarget(ctx, wanted.volume.id, { address });
   }
 
-  /** Records from before a move must not leave a target on the old host. */
+  /**
+   * Verifies the data before a new target is created, so that records from before a move do not create a
+   * target on the old host.
+   */
   async #requireDataForNewTarget({ wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
     if (volume.status === 'ready' && !observed.hasData && !observed.target.present)
       await poolOf(this.#deps.pools, volume).verify(replicaOf(volume));
@@ -268,7 +271,7 @@ export class Storing {
         await targets.ensure(ctx, spec);
         return;
       } catch (reason) {
-        // The target does not know the file's path on the host.
+        // Reports a replaced file here, because the target does not know the file's path on the host.
         await rejectReplacedFile(this.#deps, volume);
         if (attempt === PORT_ATTEMPTS || !(reason instanceof PortTakenError)) throw reason;
         // The port must not change while an initiator uses it: the initiator reconnects to the same port.
@@ -341,7 +344,10 @@ function hasData(volume: VolumeRecord, storedBytes: number | null): boolean {
     : storedBytes !== null;
 }
 
-/** The account is also lost if the target has admitted it, but does not know it any more: then this host is in an earlier state. */
+/**
+ * Returns the epoch of the attachment if its writes may be lost. That includes an account that the target has
+ * admitted but no longer knows, which means that this host was restored to an earlier state.
+ */
 function lostEpochOf(
   { isStoredHere, isUsedHere, attachment }: WantedVolume,
   { lostAccount, lastAccount }: TargetObservation,

@@ -28,7 +28,7 @@ export interface DeletedVolumeView {
   readonly host: string;
   /** RFC 3339. */
   readonly deletedAt: string;
-  /** RFC 3339. It goes earlier if writes to its pool need the space. */
+  /** RFC 3339. The volume is purged earlier if writes to its pool need the space. */
   readonly expiresAt: string;
 }
 
@@ -40,14 +40,13 @@ export function restorableVolumes({ node, records }: Deps): DeletedVolume[] {
   });
 }
 
-/** Returns the deleted volume with this ID; otherwise those with this name, the most recently deleted first. Anybody can choose a name. */
+/** Returns the deleted volume with this ID; otherwise those with this name, the most recently deleted first. The ID wins, because anybody can name a volume like another one's ID. */
 export function findDeleted(deps: Deps, nameOrId: string): DeletedVolume[] {
   const all = restorableVolumes(deps);
   const identified = all.filter(({ volume }) => volume.id === nameOrId);
   return identified.length > 0 ? identified : all.filter(({ volume }) => volume.name === nameOrId);
 }
 
-/** Describes a deleted volume. */
 export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolume): DeletedVolumeView {
   const { name, id, fs } = volume;
   const { node, pool, sizeBytes } = activeReplica(volume);

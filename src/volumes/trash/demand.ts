@@ -1,9 +1,9 @@
-/** Decides when a disk needs space from its trash, and which volumes go for it. Pure functions. */
+/** Decides when a disk needs space from its trash, and which volumes to purge for it. Pure functions. */
 import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import type { TrashedReplica } from '../../dataplane/pools/pool.js';
 import { formatSize } from '../../lib/size.js';
 
-/** The space that writes need from the trash. Space that is only promised is no reason for a demand. */
+/** The space that writes need from the trash. Space that is only promised to volumes causes no demand. */
 export interface Demand {
   /** Returns how many more free bytes the disk needs, if the trash occupies `trashBytes` of it. Nothing is purged for 0 or less. */
   bytesOn(disk: PoolDisk, trashBytes: number): number;
@@ -11,7 +11,7 @@ export interface Demand {
   readonly why: string;
 }
 
-/** With less free space, the next write of any program may fail. The plugin cannot see a write that has failed. */
+/** With less free space, the next write of any program may fail. The plugin cannot see failed writes, so it must act before. */
 const FULL_BYTES = 64 * 2 ** 20;
 
 /** Returns the free space that other programs see: claims do not keep them from writing. */

@@ -28,7 +28,6 @@ export function describeEarlyDeletion({ name, host, allocatedBytes, purgedAt, wh
   return `host ${host} purged the removed volume ${name} (${formatSize(allocatedBytes)}) from the trash before its time, at ${purgedAt}: ${why}`;
 }
 
-/** The reports of this host. */
 export class EarlyDeletions {
   readonly #records: Pick<TrashRecords, 'addEarlyDeletion' | 'earlyDeletions'>;
   readonly #file: string;

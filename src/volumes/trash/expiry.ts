@@ -7,10 +7,10 @@ import { z } from 'zod';
 import type { TrashedReplica } from '../../dataplane/pools/pool.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 
-/** One stay in the trash. A volume that is restored and removed again begins another one. */
+/** One stay of a volume in the trash. A volume that is restored and removed again begins a new stay. */
 export type Stay = Pick<TrashedReplica, 'volumeId' | 'deletedAtMs'>;
 
-/** A restart forgets at most this much time, which the volumes then stay longer. */
+/** A restart loses at most this much measured time. Volumes then stay in the trash that much longer. */
 const SAVE_MS = 600_000;
 
 /** Milliseconds by stay. */

@@ -1,5 +1,5 @@
 /**
- * Deletes data in the trash for good, without a collision with its restore.
+ * Deletes data in the trash for good, and prevents races with a restore.
  *
  * INVARIANTS
  * - A purge first marks the record, which excludes a restore. Only a pool of this host that needs space does not wait for an unavailable etcd.
@@ -18,7 +18,6 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf } from '../records/volume.js';
 import type { EarlyDeletions } from './early-deletions.js';
 
-/** What purges work with. */
 export interface PurgesDeps {
   readonly node: string;
   readonly records: VolumeRecords;
@@ -37,7 +36,6 @@ const MARK_MS = 1000;
 /** Another writer of the record may only have corrected it, or have marked it too. */
 const MARK_ATTEMPTS = 2;
 
-/** The purges of this host. */
 export class Purges {
   /** IDs of the volumes whose data this process has purged, until their records are gone. */
   readonly stillRecorded = new Set<string>();
@@ -45,7 +43,7 @@ export class Purges {
   readonly #earlyDeletions: Pick<EarlyDeletions, 'report'>;
   /** By volume ID: a purge and a restore of the same data never overlap. */
   readonly #locks = new KeyedMutex();
-  /** IDs of the volumes whose purge has failed. A full pool retries often, and the log says it only once. */
+  /** IDs of the volumes whose purge has failed. A full pool retries often, but the failure is logged only once. */
   readonly #undeletable = new Set<string>();
 
   constructor(deps: PurgesDeps, earlyDeletions: Pick<EarlyDeletions, 'report'>) {
@@ -65,7 +63,7 @@ export class Purges {
 
   /**
    * Purges a volume that is due, unless somebody restores it first. Returns false then.
-   * @param why counts unless its record is marked already
+   * @param why the reason to record, unless the record is already marked
    * @throws if etcd or the pool is unavailable
    */
   async purge(ctx: Ctx, data: TrashedReplica, why: string): Promise<boolean> {
@@ -85,7 +83,8 @@ export class Purges {
       } catch {
         hasEtcd = false;
       }
-      // In a shared pool, a host that still has etcd may be restoring the volume.
+      // Without etcd, only the pools of this host may purge. In a shared pool, a host that still has etcd may
+      // be restoring the volume.
       return this.#deps.pools.of(replica.pool).hasHost ? early : null;
     };
     return async (data) => {
@@ -99,20 +98,24 @@ export class Purges {
         if (wasRestorable) await this.#unmark(ctx, data).catch(() => undefined);
         return false;
       }
-      // A writer waits for the space, and this takes long on a busy disk. It also outlasts the call that has needed the space.
+      // Finishes in the background, because that takes long on a busy disk, and a writer waits for the space.
+      // It must also outlive the caller's signal.
       void this.#finish({ ...ctx, signal: new AbortController().signal }, data, cause);
       return true;
     };
   }
 
-  /** Reports the purge of a volume whose data is gone, if its mark says that it was early. Call it before the record goes. */
+  /** Reports the purge of a volume whose data is gone, if its mark says that it was early. Call it before the record is removed. */
   async reportInterrupted(ctx: Ctx, { volume, deletion }: DeletedVolume): Promise<void> {
     if (deletion.cause?.isEarly !== true) return;
     const data = { ...replicaOf(volume), allocatedBytes: deletion.allocatedBytes };
     await this.#report(ctx, data, volume.name, deletion.cause.why);
   }
 
-  /** Returns the IDs of the volumes that exist according to the cache. What the trash has of them is about to leave it. */
+  /**
+   * Returns the IDs of the volumes that exist according to the cache. If the trash has data of them, that
+   * data is about to be restored.
+   */
   wantedIds(): ReadonlySet<string> {
     const existing = this.#deps.records.volumes().filter(({ status }) => status !== 'removing');
     return new Set(existing.map(({ id }) => id));
@@ -192,7 +195,10 @@ export class Purges {
     return this.#earlyDeletions.report(ctx, { volumeId, name, pool, host, allocatedBytes, purgedAt, why });
   }
 
-  /** An unmarked record means that etcd is unavailable. tidying.ts removes what stays. */
+  /**
+   * Removes the record of a purged volume. If the record is not marked, etcd was unavailable, and tidying.ts
+   * removes it later.
+   */
   async #dropRecord(ctx: Ctx, known: DeletedVolume): Promise<void> {
     const { trash } = this.#deps.records;
     const { id } = known.volume;

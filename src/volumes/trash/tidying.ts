@@ -1,5 +1,5 @@
 /**
- * The regular check of the trash: purges what is due, and makes the records say what the pools have. So the trash survives a restore
+ * The regular check of the trash: purges what is due, and corrects the records to match the pools. So the trash survives a restore
  * of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
@@ -13,13 +13,12 @@ import { controllerOf, isShared, replicaOf, withActiveReplica, withController } 
 import type { Expiry, Stay } from './expiry.js';
 import type { Purges, PurgesDeps } from './purges.js';
 
-/** What the check works with. */
 export interface TidyingDeps extends PurgesDeps {
   readonly purges: Purges;
   readonly expiry: Expiry;
 }
 
-/** A record is written again if the end of its volume's time has moved by more than this. Each restart moves it a little. */
+/** A record is rewritten if its expiry time has moved by more than this. Each restart moves it a little. */
 const EXPIRY_TOLERANCE_MS = 15 * 60_000;
 
 /** Describes data in the trash for its record. */
@@ -32,7 +31,7 @@ export function deletionOf(data: TrashedReplica, expiry: Expiry): DeletionMark {
   };
 }
 
-/** Reads the time from the label, which also survives a restore of older records. */
+/** Takes the retention time from the label, which also survives a restore of older records. */
 function leftMsOf(data: TrashedReplica, expiry: Expiry): number {
   const { keepMs } = asObject(parseJson(data.label ?? ''));
   return expiry.leftMs(data, typeof keepMs === 'number' ? keepMs : undefined);
@@ -53,7 +52,8 @@ export class Tidying {
     const own = recorded.filter((known) => this.#isOwn(known));
     await this.#attempt(ctx, () => expiry.track([...stored, ...own.map(stayOf)]));
     const newest = new Map(stored.map((data) => [placeOf(data), data]));
-    // Each look into a pool reads all its names, and a trash can have thousands. So only what has to change gets a second look.
+    // Each lookup lists the whole pool, and a trash can have thousands of entries. So only entries that must
+    // change are read again.
     for (const data of newest.values())
       if (this.#isDue(data) || this.#needsRecord(data))
         await this.#attempt(ctx, () => this.#tidyData(ctx, data));
@@ -122,7 +122,10 @@ export class Tidying {
     await records.trash.write(ctx, known, here, deletionOf(data, expiry));
   }
 
-  /** Removes a record whose data is gone. That of a host which has left the cluster stays until it expires: the host may return. */
+  /**
+   * Removes a record whose data is gone. The record of a host that has left the cluster stays until it
+   * expires, because the host may return.
+   */
   async #tidyRecord(ctx: Ctx, known: DeletedVolume): Promise<void> {
     const { purges, records } = this.#deps;
     const { volume, deletion } = known;
@@ -144,7 +147,8 @@ export class Tidying {
       await pool.requireDisk();
       return true;
     }
-    // The records are older than a restore of this volume. The user needs this one to restore it again.
+    // The data is out of the trash, so the records are older than a restore of this volume. The user needs
+    // this record to restore it again.
     if ((await pool.sizeOf(replica)) !== null) return false;
     // An empty pool may lack its disk.
     if (expiry.leftMs(stayOf(known)) > 0) await pool.requireData();

@@ -125,7 +125,10 @@ export class TrashService {
     throw new AppError('conflict', text);
   }
 
-  /** Refuses a name: the repetition of a command that has deleted a volume would delete an earlier one with that name. */
+  /**
+   * Finds a deleted volume by its ID only. With a name, a repeated `rm --now` would delete an earlier volume
+   * of that name.
+   */
   #deletedById(id: string): DeletedVolume {
     const deleted = restorableVolumes(this.#deps).find(({ volume }) => volume.id === id);
     if (deleted !== undefined) return deleted;
@@ -160,7 +163,7 @@ export class TrashService {
     const { records } = this.#deps;
     const { id, name } = deleted.volume;
     if (await records.trash.markPurging(ctx, deleted)) return;
-    // Another purge is as good as this one, but a restore is not.
+    // The record has changed. A concurrent purge counts as success, but a concurrent restore does not.
     const isPurging = (await records.trash.fetch(ctx, id))?.deletion.isPurging;
     if (!(isPurging ?? (await records.isGone(ctx, id)))) throw recordsChangedError(name);
   }
@@ -183,7 +186,10 @@ export class TrashService {
     return volume;
   }
 
-  /** Returns if another call has just begun the same restore. */
+  /**
+   * Throws the reason why the records could not be written. Returns normally if another call has just begun
+   * the same restore.
+   */
   async #explainRefusal(ctx: Ctx, { name, id }: VolumeRecord): Promise<void> {
     const { records } = this.#deps;
     const existing = await records.fetch(ctx, name);

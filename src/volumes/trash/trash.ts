@@ -26,7 +26,6 @@ import { Expiry } from './expiry.js';
 import { Purges, type PurgesDeps } from './purges.js';
 import { deletionOf, Tidying } from './tidying.js';
 
-/** What the trash works with. */
 export interface TrashDeps extends PurgesDeps {
   readonly paths: Pick<HostPaths, 'view' | 'trashAges' | 'earlyDeletions'>;
   /** TRASH_KEEP. */
@@ -146,7 +145,7 @@ export class Trash {
       const hint = await this.hint(pool, reserveOf(disk) + bytes - disk.freeBytes);
       throw new AppError('no_space', cause.message + hint, { cause });
     } finally {
-      // The allocation of a command is no sign that somebody is filling the disk.
+      // A command's own allocation must not count as a writer that is filling the disk.
       if (diskId !== null) this.#writes.forget(diskId);
     }
   }
@@ -243,7 +242,7 @@ export class Trash {
     const stored = await this.#list(scope);
     const names = new Set(stored.map(({ pool }) => pool));
     this.#pools = new Set([...names].filter((name) => !pools.of(name).isRemote));
-    // What is due goes first, because its space may be enough.
+    // Purges expired volumes first, because their space may be enough.
     if (records.current) await this.#tidying.run(ctx, stored, scope);
     for (const pool of names) {
       const disk = await this.#findDisk(pool);

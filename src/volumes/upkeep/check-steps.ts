@@ -22,7 +22,7 @@ export async function reportProblem(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
   return problem === null;
 }
 
-/** Returns true if this host has a step of a growth left. */
+/** Returns true if this host still has to carry out a step of a growth. */
 export function isGrowing(deps: ServiceDeps, volume: VolumeRecord): boolean {
   const { counts, node } = deps;
   if (isControlledBy(volume, node) && mustReplicaGrow(volume)) return true;

@@ -9,7 +9,6 @@ import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
-/** What the search needs. */
 export interface HiddenVolumesDeps {
   readonly node: string;
   readonly engine: Pick<Engine, 'localVolumes'>;
@@ -44,7 +43,10 @@ export class HiddenVolumes {
     return this.#problems.get(name) ?? null;
   }
 
-  /** Returns a short report for the other hosts, where the remedy would be of no use; null if no volume is hidden. */
+  /**
+   * Returns a short report for the other hosts, without the remedy, which works only on this host. Null if no
+   * volume is hidden.
+   */
   summary(): string | null {
     if (this.#problems.size === 0) return null;
     return (
@@ -55,8 +57,7 @@ export class HiddenVolumes {
 }
 
 /**
- * Describes the problem and its remedy. Users may repeat the command, or run it later or on another host. So it must only ever find
- * the local volume: once that is gone, "docker volume rm" alone would delete the volume of the cluster.
+ * Describes the problem and its remedy. Users may repeat the command, or run it later or on another host. So the command must match only the local volume: once that is gone, "docker volume rm" alone would delete the volume of the cluster.
  */
 function describe(name: string, host: string, directory: string): string {
   return (

@@ -34,7 +34,7 @@ export async function stopHiddenWrites(ctx: Ctx, deps: ServiceDeps, volume: Volu
   }
 }
 
-/** Returns false if that was done before. */
+/** Cuts the volume's device or target off from the file. Returns false if that was already done. */
 async function cutOff(
   ctx: Ctx,
   deps: ServiceDeps,

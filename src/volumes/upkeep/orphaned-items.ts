@@ -23,7 +23,7 @@ import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode } from '../records/volume.js';
 
-/** Something that users have to look at and remove themselves. */
+/** Something that users have to inspect and remove themselves. */
 export interface OrphanedItem {
   /** A directory of the host, or the name of a data-plane container. */
   readonly what: string;
@@ -33,7 +33,6 @@ export interface OrphanedItem {
   readonly why?: string;
 }
 
-/** What the search reads. */
 export interface OrphanedItemDeps {
   readonly node: string;
   readonly paths: HostPaths;
@@ -190,7 +189,7 @@ function ofFormerNode(
   host: string,
   isAlive: boolean,
 ): Omit<OrphanedItem, 'what'> {
-  // The heartbeat of a reinstalled host lasts for up to 5 minutes.
+  // The former heartbeat of a reinstalled host lasts for up to 5 minutes.
   const remedy = isAlive
     ? 'look again in 5 minutes'
     : `give it the former ID again: sudo docker openebs set NODE_ID=${node}`;

@@ -37,7 +37,7 @@ import { isUrgentAtStart, urgentAfter } from './urgency.js';
 const UNMOUNT_MS = 2000;
 /** This pause lets the engine finish what has caused an event, for example a restart of the container. */
 const SOON_MS = 1000;
-/** A stuck volume blocks only one of these slots until its timeout. */
+/** A stuck volume blocks only one of these slots, until its timeout. */
 const RECONCILED_AT_ONCE = 4;
 /** How long the regular check waits for the volumes of a shared pool. */
 const SHARED_POOL_MS = 2000;
@@ -149,7 +149,8 @@ export class Upkeep {
     }
     const { type, actorId, attributes } = item.event;
     if (type === 'volume') changes.note(actorId);
-    // The label is only a reason to look, so it also finds a container that was renamed.
+    // The label only triggers a check, so it need not be trusted. Unlike the name, it also finds a container
+    // that was renamed.
     else if ('openebs.role' in attributes && !routineActions.includes(actionName(item.event)))
       changes.note(attributes['openebs.volume']);
   }
@@ -200,7 +201,7 @@ export class Upkeep {
     });
   }
 
-  /** Does what a driver call leaves to the background. A host does not hear of its own changes of the records. */
+  /** Does what a driver call leaves to the background. A host is not notified of its own changes of the records. */
   async #followCalls(ctx: Ctx): Promise<void> {
     const { records, work } = this.#deps;
     for await (const name of work.convergedByCalls(ctx.signal)) {
@@ -212,7 +213,7 @@ export class Upkeep {
     }
   }
 
-  /** Continues a growth of the volume soon. Call it after asking for one: a host does not hear of its own changes of the records. */
+  /** Continues a growth of the volume soon. Call it after asking for one: a host is not notified of its own changes of the records. */
   followGrowth(name: string): void {
     const volume = attempt(() => this.#deps.records.volume(name));
     if (!volume || !isGrowing(this.#deps, volume)) return;
@@ -258,7 +259,10 @@ export class Upkeep {
     );
   }
 
-  /** Does not wait for a slot, because the volume's containers write below a mount until its check has begun. */
+  /**
+   * Does not wait for a slot, because the volume's containers keep writing to the hidden file until its check
+   * begins.
+   */
   async #checkHidden(volumeId: string): Promise<void> {
     const { background, records } = this.#deps;
     const volume = records.volumes().find(({ id }) => id === volumeId);
@@ -269,7 +273,8 @@ export class Upkeep {
   #followVolume(volume: VolumeRecord): void {
     const sleepsInMs = this.#deps.converger.storing.idle.sleepsInMs(volume.id);
     this.#idleTargets?.remove(volume.name);
-    // If the time is over, something has prevented the sleep: the regular check retries. A timer can end 1 ms early.
+    // If the idle time has already passed, something has prevented the sleep, and the regular check retries.
+    // The extra 1 ms is there because a timer can fire early.
     if (sleepsInMs > 0 && sleepsInMs < Infinity) this.#idleTargets?.addAfter(volume.name, sleepsInMs + 1);
     void this.#files.watch(volume);
     const { hiddenFiles, node } = this.#deps;
@@ -286,7 +291,8 @@ export class Upkeep {
       const volume = records.volume(name);
       if (isBeingTakenDown()) return;
       if (!volume || !concernsThisHost(this.#deps, volume, devices)) {
-        // The problem is that of a removed volume, or of an earlier mount. If a container waits for the volume, its report has the error.
+        // Any remaining problem belongs to a removed volume or to an earlier mount. If a container waits for
+        // the volume, the container's report has the error.
         work.problems.delete(name);
         return;
       }
@@ -306,7 +312,7 @@ export class Upkeep {
       // A volume that is prepared for a container is mounted or released in a moment.
       else if (!work.isAboutToBeMounted(volume)) await this.#reconcileOne(ctx, name);
     });
-    // The check itself cannot end at the signal while it waits for a disk that hangs.
+    // The check ignores the signal while it waits for a disk that hangs, so this stops waiting for it.
     await unlessAborted(locked, ctx.signal);
   }
 
@@ -345,7 +351,10 @@ export class Upkeep {
     return isHealthy && isRecorded && !isGrowing(this.#deps, volume) && isAtRest(this.#deps, volume);
   }
 
-  /** Returns the function that settles the volume. It does nothing if a later change could go unnoticed. */
+  /**
+   * Returns the function that settles the volume. That function does nothing if a later change could go
+   * unnoticed.
+   */
   async #beginCheck(ctx: Ctx, volume: VolumeRecord): Promise<() => void> {
     const settle = this.#deps.work.changes.beginCheck(volume.name);
     if (settle === null || !(await this.#files.watch(volume))) return () => undefined;

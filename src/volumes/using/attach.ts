@@ -58,7 +58,7 @@ export async function acquireAttachment(
   const releasedBy = performance.now() + RELEASING_MS;
   const volume = deps.records.volume(name);
   const holder = volume && deps.records.usedBy(volume);
-  /** What this call waits for. If its time is over, that explains more than the aborted request. */
+  /** Why this call is waiting. After a timeout, that explains more than the aborted request. */
   let obstacle = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
   for (;;) {
     try {
@@ -189,7 +189,8 @@ async function attachOverNetwork(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolum
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
     if (failure instanceof SameNodeIdError) throw usedByCloneError(wanted.volume.name, deps.node);
-    // A recorded problem cannot be its cause, and may name a device that the user has just added.
+    // A problem that the other host has recorded cannot be the cause here. It may even name a device that the
+    // user has just added.
     if (failure instanceof MissingDeviceError) throw failure;
     const { target, volume } = wanted;
     const problem = target && (unavailableHostProblem(deps, target) ?? problemOfHost(deps, target));
@@ -204,7 +205,10 @@ function problemOfHost({ records }: VolumeDeps, { node, volume }: TargetRecord):
   return problem === null ? null : `on host ${records.nodeName(node)}, ${problem}`;
 }
 
-/** A target that wakes may find its port taken, and a move changes its address. Then this gives up, and the next plan uses the new ones. */
+/**
+ * Gives up if the target's port or address changes, so that the next plan uses the new values. A target that
+ * wakes may find its port taken, and a move changes its address.
+ */
 async function attachUnlessMoved(
   ctx: Ctx,
   { access, records }: VolumeDeps,

@@ -45,7 +45,10 @@ async function confirmAttachment(
   return volume;
 }
 
-/** If the pool knows a later epoch than a valid attachment, somebody has restored older records. They must not lock everybody out. */
+/**
+ * Gives this host an attachment with a higher epoch than the pool's. If the pool knows a later epoch than a
+ * valid attachment, somebody has restored older records, and those must not lock all hosts out.
+ */
 async function overtakeEpoch(
   ctx: Ctx,
   deps: FencingDeps,
@@ -63,7 +66,7 @@ async function overtakeEpoch(
 }
 
 /**
- * Records the attachment of a working device in a shared pool again, after somebody has restored older records. No target remembers it.
+ * Records the attachment of a working device in a shared pool again, after somebody has restored older records. A shared pool has no target that remembers the attachment.
  * Returns true if it has changed the records.
  */
 export async function recordLaterDevice(

@@ -96,7 +96,7 @@ export async function growBeforeMount(
   }
 }
 
-/** Keeps later mounts from repeating a growth that would fail again. It has its own time limit, because that of the mount may be over. */
+/** Keeps later mounts from repeating a growth that would fail again. It has its own time limit, because the mount's deadline may have passed. */
 async function giveUpOfflineGrowth(
   { background, records }: VolumeDeps,
   volume: VolumeRecord,
@@ -139,7 +139,10 @@ async function recordGrowth(ctx: Ctx, { records }: VolumeDeps, volume: VolumeRec
   ctx.log.info({ volume: volume.name, sizeBytes }, 'extended the file system of the volume');
 }
 
-/** Leaves out failures that pass by themselves. Writes each text only once, because each write causes another attempt. */
+/**
+ * Records why a growth has failed, except for temporary failures. Writes each text only once, because each
+ * write causes another attempt.
+ */
 async function recordFailure(
   ctx: Ctx,
   { records }: VolumeDeps,
@@ -148,7 +151,7 @@ async function recordFailure(
 ): Promise<void> {
   const growthFailure = `its file system cannot grow yet: ${AppError.from(reason).message}`;
   if (!hasCode(reason, 'no_space', 'internal') || growthFailure === volume.growthFailure) return;
-  // The reason for which a growth was given up stays, because it has the remedy.
+  // Keeps the reason for which a growth was given up, because it contains the remedy.
   if (records.volume(volume.name)?.offlineGrowthFailed === true) return;
   await records.change(ctx, volume, (now) => ({ ...now, growthFailure }));
 }

@@ -13,7 +13,6 @@ import type { Engine } from '../../docker/engine.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 
-/** What it takes to find a copy of Docker, and to restore the owner. */
 export interface KeptOwnersDeps {
   readonly fileSystems: Pick<FileSystems, 'isEmpty' | 'restoreOwner'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
@@ -67,7 +66,10 @@ export class KeptOwners {
     this.#mounts.delete(mountId);
   }
 
-  /** True if there were more mounts since then than mounts of containers. */
+  /**
+   * Detects a copy by Docker: true if the volume has had more mounts since this one began than Docker has
+   * logged for containers.
+   */
   async #wasCopy(ctx: Ctx, name: string, { volumeId, sinceMs }: Mount): Promise<boolean> {
     const later = [...this.#mounts.values()].filter(
       (mount) => mount.volumeId === volumeId && mount.sinceMs >= sinceMs,

@@ -151,7 +151,7 @@ export class MountCounts {
 
 /**
  * Where the newest of a volume's counted mounts comes from. The engine lists no container for a mount while it starts one, or copies
- * files. None of that survives its restart, so mounts of the origin `container` last only while their containers run.
+ * files. No such work survives a restart of the engine, so mounts of the origin `container` last only while their containers run.
  */
 export type MountOrigin = 'this process' | 'earlier process' | 'container';
 
@@ -204,7 +204,7 @@ function asUnseen(counts: Iterable<number>): Mounts {
 
 const notWritten = (file: string) => `cannot write ${file}, which counts the containers that use each volume`;
 
-/** Returns a function that writes the text of that moment. Writes follow each other. */
+/** Returns a function that writes the current text to the file. The writes run one after the other. */
 function createWriter(file: string, textOf: () => string): () => Promise<void> {
   let writing = Promise.resolve();
   return () => {

@@ -43,7 +43,6 @@ export interface ObservedUse {
   } | null;
 }
 
-/** A step that using.ts carries out. */
 export type UsingStep =
   | 'acquireAttachment'
   /** Cuts the devices of earlier attachments off from a shared pool. */

@@ -10,7 +10,7 @@ import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode } from '../records/volume.js';
 
-/** A disk that takes longer is not busy, but broken. The unmount then reports it. */
+/** A disk that takes longer counts as broken, not as busy. The unmount then reports it. */
 const FLUSH_MS = 45_000;
 const RELEASE_MS = 50_000;
 const POLL_MS = 250;

@@ -1,4 +1,7 @@
-/** Knows from Docker's events which containers have got a signal to stop. The driver hears of a stop only when it is over. */
+/**
+ * Tracks from Docker's events which containers have received a stop signal. The driver learns of a stop only
+ * after it has finished.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { StreamItem } from '../../docker/docker-event.js';
 import type { Engine } from '../../docker/engine.js';
@@ -19,7 +22,6 @@ export class StoppingContainers {
     this.#engine = engine;
   }
 
-  /** Takes an item of Docker's event stream. */
   onEvent(item: StreamItem): void {
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, actorId, attributes } = item.event;

@@ -47,7 +47,7 @@ export class Using {
   readonly #deps: VolumeDeps;
   /** Volume id -> how its device was attached at the last observation. */
   readonly #accessKinds = new Map<string, AccessKind>();
-  /** Volume id -> since when its device is unavailable, by the monotonic clock. Until it works, is gone, or is mounted. */
+  /** Volume id -> since when its device is unavailable, by the monotonic clock. The entry is removed when the device works, is gone, or is mounted. */
   readonly #unavailableSince = new Map<string, number>();
 
   readonly steps: Readonly<Record<UsingStep, Executor>> = {
@@ -173,7 +173,10 @@ export class Using {
     return (await engine.answers(ctx)) && (await access.isInitiatorRemoved(ctx, volumeId).catch(() => false));
   }
 
-  /** The data may be an old copy, or in the middle of a rollback. */
+  /**
+   * Verifies the data in a shared pool before a new device gets it: it may be an old copy, or in the middle
+   * of a rollback.
+   */
   async #verifyShared(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
     await unlessAborted(this.#deps.pools.of(replica.pool).verify(replica), ctx.signal).catch(
@@ -209,8 +212,9 @@ export class Using {
       beforeRepair: () => requirePoolForRepair(ctx, this.#deps, volume),
     });
     await mounted.catch((reason: unknown) => this.deadDevices.explain(volume, reason));
-    // A container that stops may have closed the device just before the mount, so that another volume could get its name. From now
-    // on, the mount keeps the device. An initiator keeps it always.
+    // A stopping container may have closed the device just before the mount, and another volume may have got
+    // its name. From now on the mount keeps the device open. Devices of initiators need no check, because the
+    // initiator keeps them open.
     if (wanted.access === 'direct' && (await access.observe(ctx, volume.id)).path !== device) {
       await fileSystems.unmount(ctx, paths.mountpoint(volume.id));
       const text = `the device of volume ${volume.name} has just been removed: try again`;

@@ -18,7 +18,6 @@ import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { StoppingContainers } from './stopping-containers.js';
 
-/** What pauses work with. */
 export interface WritePausesDeps {
   readonly freezer: Pick<Freezer, 'open'>;
   readonly fileSystems: Pick<FileSystems, 'observe' | 'isBusy' | 'suspendBalloon'>;
@@ -68,7 +67,7 @@ export class WritePauses {
     return this.#find(key).sync(ctx);
   }
 
-  /** Holds the writers. */
+  /** Blocks the writers. */
   freeze(ctx: Ctx, key: PauseKey): Promise<void> {
     const pause = this.#find(key);
     return pause.use(ctx, async (limited, freeze) => {
@@ -89,7 +88,7 @@ export class WritePauses {
   }
 
   /**
-   * Lets the writers go on.
+   * Unblocks the writers.
    * @throws InterruptedError if somebody may have written
    */
   async end(ctx: Ctx, key: PauseKey): Promise<void> {
@@ -189,7 +188,7 @@ class Pause {
     this.#freeze?.renew();
   }
 
-  /** A sync may take any time, because it holds nobody. It ends with its caller. */
+  /** A sync has no time limit, because it blocks no writer. It ends with its caller's signal. */
   async sync(ctx: Ctx): Promise<void> {
     this.#isSyncing = true;
     try {

@@ -1,6 +1,7 @@
 /**
- * Notes what the engine does not keep about a failed start: which volumes it was for, who had used them until then, whether the
- * plugin refused the mount, and that a container has waited for another one. The notes are in a file, so they survive a reboot.
+ * Records what the engine does not keep about a failed start: which volumes it needed, who had last used
+ * them, whether the plugin refused the mount, and whether the container waited for another one. The notes are
+ * in a file, so they survive a reboot.
  */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
@@ -69,7 +70,6 @@ export class FailedStarts {
     return this.#notes;
   }
 
-  /** Remembers a mount that has failed. */
   noteMount(mount: FailedMount): void {
     this.#mounts = [...this.#mounts, mount].slice(-MAX_RECENT);
   }
@@ -83,7 +83,7 @@ export class FailedStarts {
     this.#stops.set(id, atMs);
   }
 
-  /** Remembers an event `unmount`, which follows each failed start. Nothing else tells two failures with the same error apart. */
+  /** Remembers an event `unmount`, which follows each failed start. Only this event distinguishes two failures with the same error. */
   noteUnmount(id: string, atMs: number): void {
     this.#unmounts.set(id, atMs);
   }
@@ -108,7 +108,7 @@ export class FailedStarts {
   update(container: ContainerState): void {
     const { id, startedAtMs, error } = container;
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
-    // Docker passes no code or ID on, so this looks for the very message that this process has sent, whatever its words are.
+    // Docker passes on no code or ID, so this searches for the exact message that this process has sent.
     const mounts = this.#mounts.filter(({ message }) => error.includes(message));
     const own = this.#takeOwnMount(id, mounts);
     const mount = own ?? mounts.at(-1);

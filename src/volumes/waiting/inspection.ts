@@ -8,7 +8,6 @@ import { forEachConcurrently } from '../../lib/concurrently.js';
 const INSPECT_MS = 3000;
 const AT_ONCE = 8;
 
-/** The result of one inspection. */
 export interface InspectionResult {
   /** The containers by ID, and by each name with which another one refers to them. Containers that do not answer count as starting. */
   readonly containers: ReadonlyMap<string, ContainerState>;
@@ -25,7 +24,7 @@ export interface Interest {
   readonly starting: ReadonlySet<string>;
 }
 
-/** Asks the engine about stopped containers, and remembers which of them need no second look. */
+/** Asks the engine about stopped containers, and remembers which of them need no further inspection. */
 export class Inspection {
   readonly #engine: Pick<Engine, 'stoppedContainers' | 'containerState'>;
   /** IDs of stopped containers that need no other container. That never changes. */
@@ -80,7 +79,7 @@ export class Inspection {
       hasRun: false,
       startedAtMs: 0,
       error: '',
-      // With a failure, the caller looks at the container again.
+      // A failure makes the caller inspect the container again.
       failure: 'mount',
     };
   }

@@ -14,7 +14,7 @@ import { lastUseElsewhere, storingNode } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
-  /** This time and the error are those of the `ContainerState`. Together they tell this failure from a later one. */
+  /** This time and the error are those of the `ContainerState`. Together they distinguish this failure from a later one. */
   readonly startedAtMs: number;
   readonly error: string;
   /** Why the container does not wait: `refused` if another host had the volume, `stopped` if the user has stopped it since. */

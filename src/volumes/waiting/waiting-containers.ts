@@ -2,7 +2,7 @@
  * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start that has failed.
  *
  * INVARIANTS
- * - Who waits follows from the engine and the records. Events and failed mounts only say when to poll.
+ * - The engine and the records determine which containers wait. Events and failed mounts only say when to poll.
  * - A container starts only after a fresh inspection, and after its volumes' records were read from shared state. Without shared
  *   state it starts only if the lock of the backing file or the target would reject an outdated attachment.
  * - No start waits for another one.
@@ -46,7 +46,7 @@ const [MAX_REPORTED, MAX_CHARACTERS] = [200, 400];
 /** Docker's events that can end a wait, or the use of a dead device. */
 const ACTIONS = ['start', 'stop', 'die', 'destroy', 'update', 'rename'];
 
-/** Looks for waiting containers when something hints at one, and starts those that are ready. */
+/** Polls for waiting containers when an event suggests that there is one, and starts those that are ready. */
 export class WaitingContainers {
   readonly #deps: Deps;
   readonly #failedStarts: FailedStarts;
@@ -99,7 +99,7 @@ export class WaitingContainers {
     this.#watch();
   }
 
-  /** Notes whether a Docker event is a reason to look at the containers again. */
+  /** Notes whether a Docker event is a reason to inspect the containers again. */
   onEvent(item: StreamItem): void {
     this.#hasEngineStarted = true;
     if (item.kind === 'gap') {
@@ -195,7 +195,7 @@ export class WaitingContainers {
     await this.#failedStarts.keepOnly(ctx, kept);
   }
 
-  /** Returns true if the container waits. One that is held back needs a note too, or another one's failure could count as its own. */
+  /** Returns true if the container waits. A container that is held back needs a note too. Otherwise another container's failure could count as its own. */
   #noteVerdict(container: ContainerState, evidence: Evidence): boolean {
     const verdict = containerVerdictOf(container, evidence);
     if (!verdict) return false;
@@ -227,7 +227,8 @@ export class WaitingContainers {
       if (verdict?.kind === 'ready') ready.push(container.id);
       if (problem && (verdict === null || verdict.kind === 'ready')) retried.add(container.id);
     }
-    // A container that meets a new obstacle starts without a pause when that is gone.
+    // Resets the backoff of a container that now waits for something else, so that it starts at once when
+    // that is resolved.
     this.#starts.keepOnly((id) => retried.has(id) || this.#starts.running.has(id));
     this.#report(problems, this.#deadDeviceUsers);
     return isDuplicateNode(this.#deps) ? [] : ready.filter((id) => !this.#starts.has(id));
