@@ -15,7 +15,6 @@ export const errorCodes = [
   'internal', // a bug, or a damaged file
 ] as const;
 
-/** One of `errorCodes`. */
 export type ErrorCode = (typeof errorCodes)[number];
 
 /** An error with a code for programs, and a message for users. */

@@ -1,13 +1,11 @@
 import { pino, type DestinationStream, type Logger } from 'pino';
 import { AppError } from './errors.js';
 
-/** The logger that all parts of the plugin use. */
 export type Log = Logger;
 
 /** The values of LOG_LEVEL, from the most lines to none. */
 export const logLevels = ['debug', 'info', 'warn', 'error', 'fatal', 'silent'] as const;
 
-/** One of `logLevels`. */
 export type LogLevel = (typeof logLevels)[number];
 
 /**

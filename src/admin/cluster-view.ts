@@ -17,7 +17,6 @@ import type {
   StateLocation,
 } from './messages.js';
 
-/** The sources of the view. */
 export interface ClusterViewDeps {
   readonly node: string;
   /** Shared state. Calls fail if this host knows volumes and the shared state belongs to another cluster. */

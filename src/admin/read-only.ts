@@ -25,7 +25,7 @@ export interface ReadOnlyAccess {
 export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: ReadOnlyAccess): Express {
   const routes = api.routes.filter(({ isReadOnly }) => isReadOnly);
   const paths = new Set(routes.map((route) => route.path));
-  // The engine can get an authorization plugin without a restart, so no answer is kept. Parallel requests share one.
+  // Do not cache the answer: the engine can get an authorization plugin without a restart. Parallel requests share one query.
   let asking: Promise<string | null> | null = null;
   const engineObjection = () =>
     (asking ??= authorizationPlugins()
@@ -40,7 +40,7 @@ export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: Re
       }));
   const app = express().disable('x-powered-by');
   app.use(async (request, response, next) => {
-    // A plugin that refuses requests lacks most routes. Its reason helps more than the advice to use sudo.
+    // A plugin that only lists its volumes lacks most routes. The reason for that helps more than the advice to use sudo.
     const isAccepted = request.method === 'GET' && (paths.has(request.path) || api.refusal !== null);
     const message = isAccepted
       ? await engineObjection()
@@ -66,7 +66,7 @@ export async function followEngineSocket(
   // Synchronous, so that a busy start does not leave a new socket closed to the group for seconds.
   const found = lstatSync(socketPath);
   if (found.gid === wanted.gid && (found.mode & 0o777) === wanted.mode) return;
-  // In this order, no group has the mode of another one for a moment.
+  // In this order, the new group never has the permissions of the old one, or the reverse.
   chmodSync(socketPath, ROOT_ONLY.mode);
   chownSync(socketPath, found.uid, wanted.gid);
   chmodSync(socketPath, wanted.mode);

@@ -61,7 +61,6 @@ export function get<Path extends string, Output, Shape extends z.ZodObject = typ
   return routeOf('GET', path, declaration);
 }
 
-/** Declares a POST route. */
 export function post<Path extends string, Output, Shape extends z.ZodType = typeof noInput>(
   path: Path,
   declaration: PostDeclaration<Shape, Output>,

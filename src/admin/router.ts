@@ -8,10 +8,9 @@ import type { Log } from '../log.js';
 import type { ErrorMessage } from './messages.js';
 import { type AdminRoute, TextAnswer } from './route.js';
 
-/** What a socket serves. */
 export interface AdminApi {
   readonly routes: readonly AdminRoute[];
-  /** Why the plugin has only some of its routes. A request for another one fails with this error. */
+  /** Why the plugin serves only some of its routes. A request for any other route fails with this error. */
   readonly refusal: AppError | null;
   readonly log: Log;
 }

@@ -7,7 +7,6 @@ import { createUnixServer } from '../lib/unix-server.js';
 import { createReadOnlyRouter, followEngineSocket, type ReadOnlyAccess } from './read-only.js';
 import { type AdminApi, createRouter } from './router.js';
 
-/** The server behind the admin socket. */
 export interface AdminServer {
   /**
    * Serves on this path until ctx.signal aborts. Retries if it cannot listen, or if the socket or its directory was deleted.

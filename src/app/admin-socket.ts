@@ -124,7 +124,9 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
   ];
 }
 
-/** Does not measure in a remote pool: that takes long for each volume, and the pool may be away. */
+/**
+ * Does not measure the volumes in a remote pool: that takes long for each volume, and the pool may be unavailable.
+ */
 async function listVolumes(
   volumes: readonly VolumeView[],
   { pools }: Volumes['deps'],

@@ -45,7 +45,6 @@ export interface AppEnvironment extends Pick<PluginProcess, 'appDirectory' | 're
   readonly mountRoot: string;
 }
 
-/** The application, which may still be starting. */
 export interface App {
   close(): Promise<void>;
 }
@@ -232,7 +231,7 @@ function buildHostVolumes(
   });
 }
 
-/** A restore is like a create: a host that joins or leaves a cluster waits for it. */
+/** Treats a restore like a create: a join or leave of this host waits until the restore has finished. */
 function createTrashRequests(ctx: Ctx, trash: TrashService, service: StartingService): TrashRequests {
   return {
     list: () => trash.list(),

@@ -21,7 +21,7 @@ import { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { Host } from './host.js';
 import type { ClusterExtension } from '../cluster/extension.js';
 
-/** The records of the cluster, and the way to its other hosts. */
+/** The records of the cluster, and the link to its other hosts. */
 export interface ClusterState {
   /** Shared state. Calls fail if it belongs to another cluster than the volumes that this host knows. */
   readonly state: State;

@@ -124,7 +124,9 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
   };
 }
 
-/** The plugin's own files are in Docker's data directory, so that test needs no answer of the engine. */
+/**
+ * Tests Docker's disk in the plugin's own directory, which is in Docker's data directory. So the test works without the engine.
+ */
 function createDiskWatch({ appDirectory, paths }: Host): DiskWatch {
   const testIn = (directory: string) => () => writeTestByte(path.join(directory, 'disk-test'));
   return new DiskWatch([

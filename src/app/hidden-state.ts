@@ -1,6 +1,5 @@
 /**
- * Ends the writes to backing files while a mount hides the whole state directory. The plugin does not start then, and has no records.
- * So this finds the writers in the kernel. Otherwise it is like volumes/upkeep/hidden-writes.ts, with the same proof.
+ * Stops the writes to backing files while a mount hides the whole state directory. The plugin cannot start then, and has no records, so this module finds the writers through the kernel. Otherwise it works like volumes/upkeep/hidden-writes.ts, and uses the same check.
  */
 import path from 'node:path';
 import type { Ctx } from '../context.js';
@@ -26,7 +25,9 @@ const ANY_POOL = '*';
 const TARGET_POOL = '/pool';
 const MESSAGE = 'a mount hides the backing file of the volume: stopped its writes';
 
-/** Cuts off the direct devices, and removes the targets, whose files are hidden. Never rejects: each attempt to start repeats it. */
+/**
+ * Cuts off the direct devices whose files are hidden, and removes such targets. Never rejects: each start attempt repeats it.
+ */
 export async function stopWritesBelowState(ctx: Ctx, deps: Deps): Promise<void> {
   const warn = (err: unknown) => {
     ctx.log.warn({ err }, 'cannot protect the volumes from a mount over the state directory: retrying');
@@ -42,7 +43,7 @@ async function cutOffDevices(ctx: Ctx, deps: Deps): Promise<void> {
   const { paths } = deps;
   const finished = new AbortController();
   const mounter = createMounter({ ...ctx, signal: finished.signal }, paths);
-  // The proof follows for each device.
+  // Treat every pool as hidden here. Each device is then checked separately.
   const direct = createDirectAccess({ paths, mounter, findHiddenPool: () => Promise.resolve(ANY_POOL) });
   const deadDevices = new DeadDevices(devicesFile(paths), isDeviceInUse);
   try {

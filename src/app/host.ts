@@ -1,4 +1,4 @@
-/** The first part of the start: opens what this host has by itself, and connects to shared state. */
+/** The first part of the start: opens the local resources of this host, and connects to shared state. */
 import { applyTransition } from '../cluster/transition.js';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
@@ -97,7 +97,9 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   return { appDirectory, config, paths, engine, roles, jobs, repairs, identity, image, version, shared };
 }
 
-/** Returns an error handler that adds to the answers of `service` what the start waits for, and throws the error again. */
+/**
+ * Returns an error handler that makes `service` report what the start is waiting for, and then rethrows the error.
+ */
 export function explain(service: StartingService, what: string): (reason: unknown) => never {
   return (reason) => {
     service.waitsFor(`${what}: ${AppError.from(reason).message}`);

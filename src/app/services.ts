@@ -1,4 +1,4 @@
-/** Starts the services of the list, and combines what they bring. */
+/** Starts the listed services, and combines what they provide. */
 import type { AdminRoute } from '../admin/route.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';

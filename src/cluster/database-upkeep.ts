@@ -17,7 +17,6 @@ import { QUOTA_BYTES } from './members/etcd-container.js';
 import type { MemberView, ObservedCluster } from './members/observation.js';
 import { memberName, memberNames } from './members/plan.js';
 
-/** What `DatabaseUpkeep` needs. */
 export interface DatabaseUpkeepDeps {
   readonly members: Pick<Members, 'status'> &
     Pick<EtcdMaintenance, 'compact' | 'count' | 'defragment' | 'disarmNoSpace'>;
@@ -36,10 +35,12 @@ const PROBLEM = 'etcd is out of space';
 /** Compacts and defragments a full etcd, and then clears its alarm. */
 export class DatabaseUpkeep {
   readonly #deps: Required<DatabaseUpkeepDeps>;
-  /** Largest database after a defragmentation. With more, etcd would be full again within moments. */
+  /**
+   * The maximum size of a database after a defragmentation. A larger one would fill up again within moments.
+   */
   readonly #limit: number;
   #nextAt = -Infinity;
-  /** The report that the data itself is too large, which names the keys that fill etcd. */
+  /** The message that the data itself is too large. It names the keys that fill etcd. */
   #fullReport: string | null = null;
   /** What the upkeep does or waits for; null if there is nothing to do. */
   doing: string | null = null;
@@ -182,7 +183,6 @@ const REMEDY =
   'Delete what you do not need: events (set a lower EVENTS_MAX_COUNT), registrations (let policies register fewer keys), ' +
   'volumes, or keys of other programs. The plugin then frees the space automatically';
 
-/** Checks whether etcd reports that it is full. */
 export function hasNoSpace({ alarms }: ObservedCluster): boolean {
   return alarms.includes('NOSPACE');
 }

@@ -7,10 +7,10 @@ export interface ClusterExtension {
   readonly cachedPrefixes?: readonly string[];
   /** Returns the keys that are deleted with the record of a host that leaves, or is removed. */
   keysOfHost?(node: string): readonly string[];
-  /** Work on shared state that this host does before it leaves its cluster. It can be repeated. */
+  /** Changes to shared state that this host makes before it leaves its cluster. They must be idempotent. */
   readonly beforeLeave?: {
     run(ctx: Ctx, state: State, node: string): Promise<void>;
-    /** The warning if it has failed, and the host leaves by force. */
+    /** The warning to log if `run` fails and the host leaves by force. */
     readonly ifFailed: string;
   };
 }

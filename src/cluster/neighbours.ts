@@ -6,7 +6,6 @@ import { clockRoute } from './link/clock.js';
 import type { Address, LinkCalls, LinkHost } from './link/link.js';
 import type { PeerRecord } from './state/records.js';
 
-/** The result of the check of one other host. */
 export interface NeighbourReport {
   readonly node: string;
   readonly hostname: string;
@@ -18,7 +17,6 @@ export interface NeighbourReport {
   readonly clock: ClockReport | null;
 }
 
-/** The result of the check of one port. */
 export interface PortReport {
   readonly port: number;
   /** The port of the link is `joining` if the plugin runs its own etcd, and otherwise `link`. */
@@ -35,7 +33,6 @@ export interface ClockReport {
   readonly withinMs: number;
 }
 
-/** What the check needs. */
 export interface NeighboursDeps {
   readonly link: Pick<LinkCalls, 'hosts' | 'request'>;
   /** The records about the plugin's own etcd. There are none with the user's etcd. */

@@ -1,4 +1,6 @@
-/** The etcd that the plugin runs itself: the connection to it, the member on this host, and the part in a cluster. */
+/**
+ * The etcd that the plugin runs itself: the connection to it, the member on this host, and this host's role in the cluster.
+ */
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import { AppError, hasCode } from '../errors.js';
@@ -22,7 +24,6 @@ import { type Membership, openMembership, type SavedMembership, urlOf } from './
 import { Observation } from './members/observation.js';
 import type { Recovery } from './transition.js';
 
-/** What the plugin's own etcd needs. */
 export interface OwnClusterParts extends Omit<EtcdContainerOptions, 'advertise' | 'certificates'> {
   readonly log: Log;
   /** If a member is unreachable for this long, the manager replaces it with a member on another host. */
@@ -41,7 +42,9 @@ function certificatesOf({ paths }: OwnClusterParts, { advertise }: Membership): 
   return withDirectory(paths, (directory) => ensureCertificates(directory, { addresses }));
 }
 
-/** Passes on the directory of the certificates. In errors, replaces it with its path on the host, which users know. */
+/**
+ * Runs an operation on the directory of the certificates. In errors, replaces the directory with its path on the host, which users know.
+ */
 async function withDirectory<T>(paths: HostPaths, operation: (directory: string) => Promise<T>): Promise<T> {
   const directory = paths.view(paths.certificates);
   try {
@@ -158,7 +161,10 @@ export class OwnCluster {
     return withDirectory(this.#parts.paths, readRotationProgress);
   }
 
-  /** Takes a step of a rotation. @returns false while the member still waits for the lock to restart. Idempotent. */
+  /**
+   * Applies a step of a rotation on this host. Idempotent.
+   * @returns false while the member still waits for the restart lock
+   */
   async takeRotationStep(ctx: Ctx, rotation: RotationProgress): Promise<boolean> {
     await this.#renewCertificates(ctx, () =>
       withDirectory(this.#parts.paths, (directory) => saveRotationStep(directory, rotation)),
@@ -236,7 +242,9 @@ type FormationDeps = Pick<
   'node' | 'sharesEngine' | 'unavailableMs' | 'hostname' | 'knownUrls'
 >;
 
-/** Names the cause if the disk of this host is full: etcd stops at its next write, and its callers only see no answer. */
+/**
+ * Adds a hint to errors if the disk of this host is full. etcd then stops at its next write, and its callers would only see a timeout.
+ */
 export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = readFreeBytes): State {
   const { readAll } = state;
   const explained = <T>(answer: Promise<T>): Promise<T> =>

@@ -12,7 +12,6 @@ import { records, type TeardownRecord } from './state/records.js';
 import type { State } from './state/state.js';
 import { listNames } from './requests/nodes.js';
 
-/** The options of `cluster down`. */
 export interface TeardownOptions {
   readonly purge: boolean;
   /** ID of the cluster; required for `purge`. */

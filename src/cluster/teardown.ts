@@ -22,7 +22,6 @@ import { readable } from './readable.js';
 import { decideTransition } from './transition.js';
 import { readTeardown, findUnfinishedNodes } from './teardown-decision.js';
 
-/** What `HostTeardown` needs. */
 export interface HostTeardownDeps {
   readonly node: string;
   readonly state: State;
@@ -55,7 +54,9 @@ export class HostTeardown {
   readonly #deps: HostTeardownDeps;
   #current: TeardownRecord | null = null;
   #hasReported = false;
-  /** That can take longer than a step may, so a step that repeated it would never report. */
+  /**
+   * Purging shared pools can exceed the time limit of a step. If each step repeated it, this host would never report.
+   */
   #hasPurgedShared = false;
   #isIdle = false;
   #lastProblem = '';
@@ -130,7 +131,7 @@ export class HostTeardown {
       await deleteVolumes(ctx, this.#deps);
       if (!this.#hasPurgedShared) await deleteSharedVolumes(ctx, this.#deps, found);
       this.#hasPurgedShared = true;
-      // That has started the Ceph client again.
+      // Deleting the shared volumes has restarted the Ceph client.
       await this.#stopServing(ctx);
     }
     if (!this.#hasReported) {
@@ -174,7 +175,7 @@ export class HostTeardown {
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.volumes);
   for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
-    // The pool refuses such an ID, and the teardown would never end.
+    // Skip an invalid ID: the pool would reject it, and the teardown would never end.
     if (!VOLUME_ID.test(record.id)) continue;
     for (const replica of record.replicas.filter((one) => one.node === node)) {
       // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
@@ -188,8 +189,7 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
 }
 
 /**
- * Deletes the recorded data in shared pools, also from their trash. Each host tries it, because any other one may be unavailable. What
- * fails stays in its pool: a teardown cannot be withdrawn, so it must end. A host that takes no part keeps the volumes that it uses.
+ * Deletes the recorded data in shared pools, including their trash. Each host tries it, because any other host may be unavailable. If a deletion fails, the data stays in its pool: a teardown cannot be canceled, so it must finish. Skips the volumes in use by a host that does not take part.
  */
 async function deleteSharedVolumes(
   ctx: Ctx,

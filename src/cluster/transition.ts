@@ -65,7 +65,6 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
   return readJsonFile(paths.view(paths.transition), shape, damaged);
 }
 
-/** What it takes to carry out a decision. */
 export interface TransitionParts {
   readonly paths: HostPaths;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;

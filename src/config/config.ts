@@ -242,7 +242,9 @@ function readVolumeSettings(read: Read): VolumeConfig {
   };
 }
 
-/** etcd counts a lease in whole seconds. The rest lets a host that has lost its lease write a new heartbeat. */
+/**
+ * Splits FAILOVER_AFTER into the lease time and a grace time. etcd counts a lease in whole seconds. The grace time lets a host that has lost its lease write a new heartbeat.
+ */
 function splitFailoverTime(totalMs: number): Pick<VolumeConfig, 'heartbeatMs' | 'failoverAfterMs'> {
   const heartbeatMs = Math.min(HEARTBEAT_MS, Math.ceil((totalMs * 0.75) / 1000) * 1000);
   return { heartbeatMs, failoverAfterMs: totalMs - heartbeatMs };

@@ -2,8 +2,7 @@
  * Decides about the setting DATA_DIR, for the installer and for the plugin, which mounts that directory at the state directory
  * (app/startup/data-directory.ts).
  *
- * Both directories get a note with the setting. The one below the mount is visible while the disk is missing, and after the
- * plugin was installed again without its settings: the host then does not start as a new one.
+ * Both directories get a note with the setting. The note below the mount becomes visible if the disk is missing, or if the plugin was reinstalled without its settings. It keeps the host from starting as a new, empty one.
  */
 import { readdir, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -54,7 +53,7 @@ export async function planDataMount(
       one !== '' && !mountpoints.some((outer) => outer !== one && outer !== '' && contains(outer, one)),
   );
   const hidden = await findFile(state, '', [...INSTALLER_FILES, ...carried]);
-  // The mount outlives an unmount of its disk.
+  // The bind mount still works after its disk was unmounted.
   if (hidden !== null && wanted === noted && mountpoints.includes('')) return null;
   if (hidden !== null && wanted === noted)
     throw refusal(
@@ -129,7 +128,9 @@ async function hasPluginData({ inPlugin }: HostFile): Promise<boolean> {
   return (await exists(path.join(inPlugin, DATA_NOTE))) || exists(path.join(inPlugin, IDENTITY));
 }
 
-/** The plugin trusts its files. So it takes no directory that another user may have prepared, or that only has a file of that name. */
+/**
+ * Rejects a directory that another user may have prepared, or that only happens to contain a file named like the note. The plugin trusts the files in this directory.
+ */
 async function requirePrivate(wanted: string, { inPlugin }: HostFile): Promise<void> {
   const { mode, uid } = await stat(inPlugin);
   if (uid === process.getuid?.() && (mode & 0o077) === 0) return;
@@ -139,7 +140,9 @@ async function requirePrivate(wanted: string, { inPlugin }: HostFile): Promise<v
   );
 }
 
-/** The plugin takes the whole directory, and `uninstall.sh --purge` empties it. */
+/**
+ * Rejects a directory with other files: the plugin uses the whole directory, and `uninstall.sh --purge` empties it.
+ */
 async function requireUnused(wanted: string, { inPlugin }: HostFile): Promise<void> {
   const found = await unlessMissing(stat(inPlugin));
   if (found === null) {

@@ -19,13 +19,11 @@ export const sizeLimits = {
 /** The file systems that a volume can have. */
 export const fileSystems = ['ext4', 'xfs'] as const;
 
-/** One of `fileSystems`. */
 export type FileSystem = (typeof fileSystems)[number];
 
 /** auto: direct access on the host that stores the data, iSCSI on other hosts. iscsi: iSCSI on all hosts. */
 export const accessModes = ['auto', 'iscsi'] as const;
 
-/** One of `accessModes`. */
 export type AccessMode = (typeof accessModes)[number];
 
 /** A pool is a directory: no slash, no leading dot. */
@@ -118,7 +116,6 @@ export function endpoint(
   throw notAllowed(value, syntax);
 }
 
-/** A receiver of syslog. */
 export interface SyslogReceiver {
   readonly url: string;
   readonly isTls: boolean;
@@ -163,7 +160,6 @@ export function labels(value: string): Readonly<Record<string, string>> {
 /** The policies in registrator/policies/built-in/. */
 export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalancer', 'traefik'] as const;
 
-/** The name of a built-in policy. */
 export type BuiltInName = (typeof builtInNames)[number];
 
 /** Reads which built-in policies run. Returns null for `none`, which also turns off the policies of the user. */
@@ -194,7 +190,6 @@ export function size(value: string): number {
   throw notAllowed(value, `at most ${formatSize(sizeLimits.maxBytes)}`);
 }
 
-/** Where a server listens. */
 export interface ListenAddress {
   readonly host: string;
   readonly port: number;

@@ -22,7 +22,7 @@ export interface EngineInfo {
   readonly dataRoot: string;
   readonly processors: number;
   readonly runtimes: readonly string[];
-  /** Those that are built in. */
+  /** The built-in log drivers. */
   readonly logDrivers: readonly string[];
   /** The time on the engine's host, in milliseconds since 1970; NaN if the engine does not tell it. */
   readonly nowMs: number;

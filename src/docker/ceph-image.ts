@@ -41,8 +41,7 @@ export async function locateCephImage(
 }
 
 /**
- * Returns the name of the client beside a plugin in a registry: `HOST/NAME-ceph:CHECKSUM`. The plugin's own tag would not do, because
- * it can move, or be a digest.
+ * Returns the name of the client image for a plugin from a registry: `HOST/NAME-ceph:CHECKSUM`. It does not use the plugin's own tag, which can move, or be a digest.
  */
 export function cephImageBeside(plugin: string, { layer }: Pick<ImageDescription, 'layer'>): string {
   const repository = plugin.replace(/@.*$/, '').replace(/:[^:/]*$/, '');

@@ -36,7 +36,7 @@ export type Filters = Readonly<Record<string, readonly string[]>>;
 /** One of the networks that have the same name. */
 export interface NamedNetwork {
   readonly id: string;
-  /** True if a container needs this very network, also one that has stopped. */
+  /** True if a container, running or stopped, refers to this particular network. */
   readonly isUsed: boolean;
 }
 
@@ -49,7 +49,7 @@ export interface VolumeMetadata {
 /** The times are milliseconds since 1970, by the clock of the engine. */
 export interface EventQuery {
   readonly sinceMs: number;
-  /** The engine waits for a time that its clock has not reached. */
+  /** If this time is in the engine's future, the request blocks until then. */
   readonly untilMs: number;
   readonly filters?: Filters;
 }
@@ -62,11 +62,9 @@ const STOPPED = ['created', 'restarting', 'exited'];
 const ACTIVE = [...MOUNTING, 'restarting'];
 
 /**
- * Each call throws `unavailable` while the engine does not answer. Each change succeeds if it was made before,
- * except the creation of a container or a network.
+ * Each call throws `unavailable` while the engine does not answer. Each change is idempotent, except the creation of a container or a network.
  *
- * Unlike for the engine, a name such as `db` never means another container or network whose ID begins with these
- * characters.
+ * The engine would also treat a name such as `db` as an ID prefix. This client never does.
  */
 export abstract class DockerClient {
   abstract info(ctx: Ctx): Promise<EngineInfo>;
@@ -74,12 +72,13 @@ export abstract class DockerClient {
   /** Returns a word such as `amd64`. It is much cheaper than `info`, for which the engine starts programs. */
   abstract architecture(ctx: Ctx): Promise<string>;
 
-  /** Includes stopped containers. Of two volumes with the same name, it has the one that containers get. */
+  /**
+   * Includes stopped containers. If two volumes have the same name, lists the one that containers would get.
+   */
   abstract list<Of extends Collection>(ctx: Ctx, collection: Of, filters?: Filters): Promise<Summary<Of>[]>;
 
   /**
-   * Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. Of
-   * `networksNamed`, it shows the first. The engine does not answer about a container while it starts it.
+   * Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. If several networks have the name, returns the first of `networksNamed`. The engine blocks the inspection of a container while it starts that container.
    */
   abstract inspect<Of extends Collection>(
     ctx: Ctx,
@@ -91,7 +90,7 @@ export abstract class DockerClient {
   abstract create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void>;
 
   /**
-   * Removes an object without force. A container leaves its volumes, and an image with other tags loses only
+   * Removes an object without force. The volumes of a container are kept, and an image with other tags loses only
    * this one.
    * @throws `conflict` if the object is in use
    */
@@ -114,9 +113,7 @@ export abstract class DockerClient {
   abstract writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void>;
 
   /**
-   * Runs a command to its end, and returns its exit code; null if its container has ended first. It drops the
-   * output, which can have secrets. The engine cannot stop a command. So this first waits for an equal one,
-   * which an interrupted caller may have left.
+   * Runs a command to its end, and returns its exit code; null if its container ended first. Discards the output, which can contain secrets. The engine cannot stop a command, so this first waits for an identical command that an interrupted caller may have left running.
    */
   abstract runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null>;
 
@@ -129,8 +126,7 @@ export abstract class DockerClient {
   abstract tag(ctx: Ctx, imageId: string, reference: string): Promise<void>;
 
   /**
-   * Gives the engine the labels and options of a volume that the plugin has created by itself. The engine takes
-   * them only for a name that it has not looked up since its start. `inspect` is such a lookup, and `list` is not.
+   * Tells the engine the labels and options of a volume that the plugin has created by itself. The engine accepts them only for a name that it has not looked up since its start. `inspect` is such a lookup, and `list` is not.
    * @throws `conflict` if a local volume has the name
    */
   abstract registerVolume(ctx: Ctx, name: string, metadata: VolumeMetadata): Promise<void>;
@@ -164,7 +160,9 @@ export abstract class DockerClient {
     return container && containerStateOf(container);
   }
 
-  /** The IDs of all containers with the label of this project. The label alone proves nothing. */
+  /**
+   * The IDs of all containers with the label of this project. The label may be inherited from an image (container-labels.ts).
+   */
   async labeledContainers(ctx: Ctx, project: string): Promise<string[]> {
     return (await this.list(ctx, 'containers', projectFilter(project))).map(({ Id }) => Id);
   }
@@ -196,7 +194,9 @@ export abstract class DockerClient {
     return (await inspectRunning(ctx, this, users)).map(runningContainerOf);
   }
 
-  /** The other running containers that share the network, processes or IPC of these. A restart of the owner cuts them off. */
+  /**
+   * The other running containers that share the network, PID or IPC namespace of `owners`. A restart of the owner disconnects them.
+   */
   async followersOf(ctx: Ctx, owners: readonly RunningContainer[]): Promise<RunningContainer[]> {
     const found = await this.list(ctx, 'containers', { status: ACTIVE });
     const candidates = found.filter((container) => !isOwnContainer(container));
@@ -252,12 +252,13 @@ export abstract class DockerClient {
   }
 }
 
-/** Finds the objects with the label of a Compose project. */
 export function projectFilter(project: string): Filters {
   return { label: [`${PROJECT_LABEL}=${project}`] };
 }
 
-/** A container with a volume of a plugin always counts, so that nothing removes a volume that is in use. */
+/**
+ * A container with a plugin's volume always counts as a user's container, so that nothing removes a volume in use.
+ */
 function isOfUser(container: ContainerSummary): boolean {
   return pluginVolumesOf(container).length > 0 || !isOwnContainer(container);
 }

@@ -26,8 +26,7 @@ export function composeSourceOf(labels: JsonObject): ComposeSource {
 }
 
 /**
- * Compose 1 names its files relative to the directory in which it runs. No label has that one, but the directory of the project is
- * that of the first file. Null if this does not tell.
+ * Derives the directory in which Compose 1 ran, because its file names are relative to that directory. No label has it, but the project directory is the directory of the first file. Returns null if it cannot be derived.
  */
 function startDirectory(directory: string, firstFile: string): string | null {
   if (path.isAbsolute(firstFile)) return null;

@@ -24,7 +24,6 @@ export const SINGLE_CONTAINER = 'container.';
 
 const COMPOSE_PREFIX = 'com.docker.compose.';
 
-/** True for a label of Compose. */
 export const isComposeLabel = (label: string) => label.startsWith(COMPOSE_PREFIX);
 
 /** The labels of a container or an image, as the engine lists or inspects it. */
@@ -49,8 +48,7 @@ export function isOwnContainer(container: unknown): boolean {
 }
 
 /**
- * The role of the plugin's container that an event is about; empty for any other container. An event has no mounts, so the name is
- * the proof, which an image cannot choose either. A renamed container counts as a user's.
+ * Returns the role if the event is about one of the plugin's containers, and otherwise an empty string. An event has no mounts, so this checks the container name, which an image cannot choose either. A renamed container counts as a user's.
  */
 export function roleInEvent(attributes: JsonObject): string {
   const name = asText(attributes[NAME_LABEL]);

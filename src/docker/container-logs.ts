@@ -29,14 +29,15 @@ export interface LogLine extends TimedLine {
   readonly container: string;
 }
 
-/** Which lines of the logs to read. */
 export interface LogQuery {
   /** Seconds since 1970, with up to nine decimals; empty: from the beginning. */
   readonly since: string;
   /** At most this number of earlier lines of each container; empty: all. */
   readonly tail: string;
   readonly follow: boolean;
-  /** ID -> time of the last line that is known already. Then containers that have ended since are also read. */
+  /**
+   * Container ID -> time of the last known line. With this field, containers that have ended since are read too.
+   */
   readonly positions?: ReadonlyMap<string, string>;
   /** Gets each container as the engine lists it, except the plugin's own. One that has just started has only ID, name, image and labels. */
   readonly isWanted: (container: JsonObject) => boolean | Promise<boolean>;
@@ -50,9 +51,9 @@ const LINE_BYTES = 500;
 /** Estimates the memory that a line occupies, in bytes. */
 export const sizeOf = ({ text }: LogLine) => text.length + LINE_BYTES;
 
-/** Lines of other hosts have this time to arrive and take their place. */
+/** Lines are held back this long, so that late lines from other hosts can be sorted in. */
 const SETTLE_MS = 500;
-/** Also finds the containers of a host that was unavailable. */
+/** The interval for listing containers. It also finds those of a host that was unavailable. */
 const SCAN_MS = 5000;
 /** If the reader is slower than the containers, their logs are read more slowly. */
 const MAX_WAITING_CHARS = 8 * 2 ** 20;
@@ -68,7 +69,7 @@ const LAST_RETRIES = 3;
 /** Errors that mean that there is nothing to read. */
 const NO_LOG = /no such container|marked for removal|does not support reading/i;
 const MAX_EVENT_CHARS = 2 ** 20;
-/** Containers whose last line is known, also of those that no longer exist. */
+/** The maximum number of containers whose last line is remembered, including removed ones. */
 const MAX_POSITIONS = 10_000;
 /** At least this number of the newest lines is recognized if the engine repeats them. */
 const RECENT_LINES = 30_000;
@@ -160,7 +161,9 @@ export async function* followLogs(
   }
 }
 
-/** When it rotates a log, Docker 20.10 sends the first lines of the new file twice. An older time alone can also mean that the clock was set back. */
+/**
+ * Detects repeated lines. When Docker 20.10 rotates a log, it sends the first lines of the new file twice. Timestamps cannot detect that, because an older time can also mean that the clock was set back.
+ */
 class RecentLines {
   #newer = new Set<string>();
   #older = new Set<string>();
@@ -239,7 +242,7 @@ class FollowedLogs {
     const range = { since: unixTime(before) ?? this.#query.since, follow: true, onFailure };
     let newest = before;
     for await (const line of readOnce(this.#ask, container, range, this.#signal)) {
-      // Lines of stdout and stderr can be slightly out of order, so only the earlier ones are repeated.
+      // Lines of stdout and stderr can be slightly out of order, so skip only the lines from before this read began.
       if (line.time <= before || this.#recent.repeats(line)) continue;
       if (line.time > newest) newest = line.time;
       this.#last.set(id, newest);
@@ -264,7 +267,9 @@ class FollowedLogs {
   }
 }
 
-/** A container may be gone when it would be listed, so the event itself has to tell what it is. */
+/**
+ * Takes the facts about a new container from its event, because a short-lived container may be gone before the next list.
+ */
 async function watchStarts(
   ask: AskEngine,
   { since, isWanted, nameOf }: LogQuery,
@@ -323,7 +328,7 @@ async function* readOnce(
   const silent = new AbortController();
   let isWaitingForCaller = false;
   const timer = setTimeout(() => {
-    // The log is not silent while a pager such as `less` reads no more.
+    // The log does not count as silent while the reader, such as `less`, has paused.
     if (isWaitingForCaller) timer.refresh();
     else silent.abort();
   }, SILENT_MS).unref();

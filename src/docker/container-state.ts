@@ -35,7 +35,7 @@ export interface ContainerState extends StoppedContainer {
 /**
  * What the engine reports for a container that could not start because of a volume: the mount failed, the plugin died or was
  * disabled meanwhile, or the engine did not see the plugin's mounts (mount-check.ts). The last two lines are for an engine that
- * was killed while it started the container. After its own restart, the engine can find remains of the container in containerd,
+ * was killed while it started the container. After its own restart, the engine can find leftovers of the container in containerd,
  * and it tries to start each container only once.
  */
 const FAILED_MOUNT = new RegExp(
@@ -52,7 +52,7 @@ const FAILED_MOUNT = new RegExp(
 /** The engine's words differ with its version, and with the kind of dependency. */
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
 
-/** Docker 28 ends a start when its client is gone. Docker 20.10 completes it. */
+/** Docker 28 aborts a start when its client disconnects. Docker 20.10 completes it. */
 const CANCELED = 'context canceled';
 
 /** Reads what the plugin needs to know about a container from its inspection. */
@@ -135,7 +135,7 @@ export function followersAmong(
     containers.find(({ Name }) => [key, `/${key}`].includes(Name)) ??
     containers.find(({ Id }) => Id.startsWith(key));
   const found = [...owners];
-  // The loop also visits what it adds.
+  // The loop also visits the containers that it appends to `found`.
   for (const owner of found)
     for (const container of containers) {
       const follows = namespaceOwnersOf(container.HostConfig).some((key) => resolve(key)?.Id === owner.id);

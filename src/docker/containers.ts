@@ -44,7 +44,7 @@ function volumesOf(mounts: Mounts, isWanted: (driver: string) => boolean): strin
   const own = mounts.flatMap(({ Name = '', Driver = '' }) =>
     Name !== '' && Driver !== '' && isWanted(Driver) ? [Name] : [],
   );
-  // Docker lists them in random order, and one twice that is mounted at two paths.
+  // Docker lists them in random order, and lists a volume twice if it is mounted at two paths.
   return [...new Set(own)].toSorted();
 }
 

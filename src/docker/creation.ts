@@ -12,7 +12,7 @@ interface EngineDeps {
   readonly engine: DockerClient;
 }
 
-/** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
+/** Returns true if the image `tagged` must keep a tag although the image `wanting` needs it. */
 export type IsTagKept = (tagged: Image, wanting: Image) => boolean;
 
 /** The engine, and which images keep their tags. By default, none does. */
@@ -33,7 +33,7 @@ export async function createNetworks(
     const isNew = await changeShared(ctx, deps.engine, `network ${network.name}`, async () => {
       const isMissing = !(await hasNetwork(ctx, deps, network));
       if (isMissing) await createNetwork(ctx, deps, network);
-      // Engines before version 25 also create it for a user, or for a host that moves a project here, at the same time.
+      // A user, or a host that moves a project here, may create it at the same time. Engines before version 25 then have two networks with this name.
       await removeDuplicates(ctx, deps, network);
       return isMissing;
     });
@@ -54,7 +54,7 @@ async function createNetwork(ctx: Ctx, deps: EngineDeps, network: SavedNetwork):
   } catch (reason) {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
     if (await hasNetwork(ctx, deps, network)) return;
-    // The engine does not show who chose the subnet. If the engine did, it may have given it to another network since.
+    // Retry without the subnet. The engine does not show who chose it, and may have given an automatic subnet to another network since.
     await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...spec.IPAM, Config: [] } });
   }
 }
@@ -79,7 +79,9 @@ export function ambiguousNetworkText(name: string): string {
   return `has containers in several networks with the name ${name}: connect them to one of these ("docker network ls" shows the IDs), and disconnect them from the others`;
 }
 
-/** The container gets the reference, which users and Compose expect, unless another project takes the tag at that moment. */
+/**
+ * Creates the container with the image reference that users and Compose expect. Uses the image ID if another project takes the tag at that moment.
+ */
 async function createFromImage(
   ctx: Ctx,
   deps: TaggingDeps,
@@ -121,8 +123,7 @@ export async function restoreContainer(
 }
 
 /**
- * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
- * another image keeps the tag.
+ * Points the reference at the saved image again. Returns the reference. Returns the ID if a digest no longer finds the image, or if another image must keep the tag.
  */
 export function restoreReference(
   ctx: Ctx,

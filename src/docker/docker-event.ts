@@ -1,7 +1,6 @@
 /** The messages of the engine's event stream. Unknown types and actions stay as they are. */
 import { asObject, asText, parseJson } from '../lib/json.js';
 
-/** One event of the engine. */
 export interface DockerEvent {
   /** `container`, `image`, `volume`, ...: any type that the engine sends. */
   readonly type: string;

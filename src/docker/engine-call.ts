@@ -47,7 +47,7 @@ export async function call<T>(
   const signal =
     timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
   try {
-    // A request that waits for its connection notices the signal only when that is open.
+    // A request that waits for its connection would ignore the signal until that connection opens.
     return await unlessAborted(operation(signal), signal);
   } catch (reason) {
     throw translate(reason, what, ctx.signal);

@@ -1,4 +1,6 @@
-/** Tells one run of the engine from the next, without its API: a starting engine does not answer, but it mounts volumes. */
+/**
+ * Detects restarts of the engine without using its API: a starting engine does not answer, but it already mounts volumes.
+ */
 import { statSync } from 'node:fs';
 import { attempt } from '../lib/attempt.js';
 

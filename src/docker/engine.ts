@@ -103,8 +103,7 @@ class HostEngine extends HttpDockerClient {
    * How often containers, also stopped ones by `docker cp`, have mounted the volume since that time. Does not count the mounts in
    * which the engine copies files of an image.
    *
-   * The engine remembers 256 events, and none after a restart, which containers survive with live-restore. So it has forgotten
-   * nothing only if it still knows an earlier event.
+   * The engine remembers 256 events, and none after a restart, which containers survive with live-restore. So the count is complete only if the engine still has an event from before that time.
    * @throws `unavailable` otherwise
    */
   async mountsOf(ctx: Ctx, volume: string, sinceMs: number): Promise<number> {

@@ -50,10 +50,8 @@ const defaults = {
   stallSettleMs: 5_000,
 };
 
-/** The time limits and sizes of the event stream. */
 export type EventStreamLimits = typeof defaults;
 
-/** Which engine the stream follows, and with which limits. */
 export interface EventStreamOptions {
   socketPath: string;
   log: Log;
@@ -212,8 +210,7 @@ export class EventStream {
       if (lateMs < stallMs) return;
       this.#stalled ??= setTimeout(() => {
         this.#stalled = undefined;
-        // dockerd drops events only behind a full queue, so some would have arrived. On an overloaded host, the work for a needless gap
-        // would cause the next stall.
+        // dockerd drops events only when its queue is full, so some events would have arrived. On an overloaded host, handling a needless gap would cause the next stall.
         if (this.#counts.events === eventsBefore) return;
         const detail = `the plugin read Docker's events ${String(Math.round(lateMs))} ms late: some events are possibly missing`;
         if (this.#connected) this.#publish(gap('stalled', detail, nowNano() - 60_000_000_000n));

@@ -1,8 +1,8 @@
 /**
- * The one way to the files of users on a host: the plugin itself sees only /var/lib and /run.
+ * All access to the files of users on a host goes through this module: the plugin itself sees only /var/lib and /run.
  *
  * The engine mounts a path into a helper container that never starts, and copies it from there as a tar archive.
- * So symbolic links lead where they lead on the host, a mount that hangs blocks no thread of the plugin, a pipe or
+ * So symbolic links resolve as on the host, a mount that hangs blocks no thread of the plugin, a pipe or
  * a device is never opened, and another host's files need its setting CLUSTER_API.
  */
 import path from 'node:path';
@@ -22,7 +22,9 @@ import {
   writeTar,
 } from './tar.js';
 
-/** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
+/**
+ * `file` means anything that is not a directory, including a socket or a device. `unknown`: the engine's answer is inconclusive.
+ */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
 
 export interface RegularFile {
@@ -48,7 +50,7 @@ interface Bind {
   readonly BindOptions?: { readonly NonRecursive: boolean };
 }
 
-/** Mounts a path so that its archive has its own name. */
+/** Mounts a path under its own base name, so that the archive entry has that name. */
 const underItsName = (file: string): Bind => ({
   Source: file,
   Target: path.join(INSIDE, path.basename(file)),
@@ -72,8 +74,7 @@ export class HostFiles {
   }
 
   /**
-   * Requests a container that mounts the path, and then a name below it that does not exist. The engine creates nothing, and its
-   * error says which of the two is wrong, and why.
+   * Finds the kind of a path from an error of the engine. It requests a container with two mounts: the path, and a nonexistent name below it. The engine creates nothing, and its error says which mount is invalid, and why.
    */
   async kindOf(ctx: Ctx, file: string): Promise<PathKind> {
     const binds = [
@@ -115,7 +116,7 @@ export class HostFiles {
   /** Returns the owner and the mode of a directory. */
   async describeDirectory(ctx: Ctx, directory: string): Promise<TarEntry> {
     const bind = underItsName(directory);
-    // The engine reads ahead, and must not run into a mount that hangs. In a user namespace, Linux can refuse to leave mounts out.
+    // Try without submounts, because the engine reads ahead and could block on a hung mount. In a user namespace, Linux can refuse that.
     const archive = await this.#pack(
       ctx,
       { ...bind, BindOptions: { NonRecursive: true } },
@@ -135,8 +136,7 @@ export class HostFiles {
   }
 
   /**
-   * Copies a small file or directory to the same path of another host, with its owners and modes. Missing parents get
-   * those of this host too, because they may be all that protects a password.
+   * Copies a small file or directory to the same path on another host, with its owners and modes. Missing parent directories also get their owners and modes from this host, because these may be the only protection of a password file.
    */
   async copy(ctx: Ctx, file: string, to: HostFiles): Promise<void> {
     const missing: string[] = [];
@@ -191,7 +191,7 @@ export class HostFiles {
   #whileMounted<T>(ctx: Ctx, bind: Bind, what: string, action: (ctx: Ctx) => Promise<T>): Promise<T> {
     const [engine, helper] = [this.#engine, this.#helper];
     return changeShared(ctx, engine, `container ${helper}`, async () => {
-      // The helper is also removed if the caller has gone.
+      // Remove the helper even if the caller's signal has aborted.
       const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, HELPER_MS);
       const create = () => engine.create(lasting, 'containers', helper, helperWith([bind]));
       const remove = () =>

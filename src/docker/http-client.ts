@@ -38,7 +38,7 @@ const PING_TIMEOUT_MS = 1000;
 /** A change of a container can mount or unmount its volumes. This is long enough for one or two. */
 const CHANGE_TIMEOUT_MS = 120_000;
 const DEFAULT_STOP_SECONDS = 10;
-/** How long to wait for a container that the engine never kills. */
+/** How long to wait for a container whose stop timeout is unlimited. */
 const UNLIMITED_STOP_SECONDS = 600;
 /** A name that the engine can mistake for the beginning of an ID. It shows IDs with at least 12 characters. */
 const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
@@ -245,8 +245,7 @@ export class HttpDockerClient extends DockerClient {
   }
 
   /**
-   * True if nothing has this name, and the engine would search the IDs instead. It asks for a list, because
-   * several matching IDs are an error.
+   * True if no object has this name, so that the engine would treat it as an ID prefix. Uses a list, because an inspection fails if several IDs match.
    */
   async #isUnknownName(ctx: Ctx, collection: Collection, key: string): Promise<boolean> {
     if (!HEXADECIMAL_NAME.test(key)) return false;
@@ -263,7 +262,9 @@ export class HttpDockerClient extends DockerClient {
       throw new AppError('conflict', `${nounOf(collection)} ${key} no longer exists`);
   }
 
-  /** The engine also answers 404 for a missing image or network. An operation must not retry that, as it does when the engine is down. */
+  /**
+   * Sends a change. The engine answers 404 if an image or a network is missing. That is a final error: an operation must not retry it as it retries while the engine is down.
+   */
   async #post(ctx: Ctx, what: string, path: string, options: RequestOptions = {}): Promise<void> {
     const post = (signal: AbortSignal) =>
       request(this.#docker, path, signal, { ...options, method: 'POST' }).catch((cause: unknown) => {

@@ -1,4 +1,4 @@
-/** Stops and starts containers as Compose does: side by side, and in the order of their dependencies. */
+/** Stops and starts containers as Compose does: in parallel, and in the order of their dependencies. */
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
 import type { Container } from './shapes.js';
@@ -9,7 +9,9 @@ import { dependenciesOf, isRunning, type SavedContainer } from './saved-containe
 
 const HEALTH_POLL_MS = 100;
 const SETTLE_POLL_MS = 500;
-/** An application may exit until its database answers. Docker's pauses before this many restarts add up to about 25 s. */
+/**
+ * An application may keep exiting until its database answers. Docker's pauses before this many restarts add up to about 25 s.
+ */
 const MOST_RESTARTS = 8;
 
 /** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
@@ -18,7 +20,7 @@ export async function stopContainers(
   engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
-  // The engine goes on with a stop whose caller is gone. An undo would find the container running, and would not start it again.
+  // Do not abort a stop: the engine would finish it anyway. An undo would then find the container still running, and would not restart it.
   const lasting = { ...ctx, signal: new AbortController().signal };
   const stops = new Map<SavedContainer, Promise<void>>();
   for (const container of containers.toReversed()) {
@@ -35,9 +37,8 @@ export async function stopContainers(
 }
 
 /**
- * Starts each container that ran after those that it depends on. If one fails, it still starts the others, and
- * then rejects.
- * @param startOne by default, it goes by the name, because the IDs may be those of another host or an earlier time
+ * Starts each container that was running, after those that it depends on. If one fails, it still starts the others, and then rejects.
+ * @param startOne the default starts a container by its name, because the saved ID may be from another host or an earlier container
  */
 export async function startContainers(
   ctx: Ctx,
@@ -49,7 +50,7 @@ export async function startContainers(
   const awaitDependencies = async (container: SavedContainer): Promise<void> => {
     const earlier = containers.slice(0, containers.indexOf(container));
     for (const { container: other, mustBeHealthy } of dependenciesOf(container, earlier)) {
-      // An application often depends on its database only through a migration, which has ended and does not start again.
+      // Follow dependencies through containers that do not start: an application often depends on its database only through a finished migration.
       await (starts.get(other)?.catch(() => undefined) ?? awaitDependencies(other));
       if (mustBeHealthy) await untilHealthIsKnown(ctx, engine, other.name);
     }
@@ -69,7 +70,9 @@ export async function startUnlessRunning(ctx: Ctx, engine: DockerClient, key: st
   if (!isRunning(await engine.inspect(ctx, 'containers', key))) await engine.startContainer(ctx, key);
 }
 
-/** The retries of the health check limit this. A container that is unhealthy keeps no other one from starting: both ran before. */
+/**
+ * Waits until the container is healthy or unhealthy. The retries of its health check limit the wait. An unhealthy container does not block the start of others, because they ran together before.
+ */
 async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string): Promise<void> {
   for (;;) {
     const state = (await engine.inspect(ctx, 'containers', name))?.State;
@@ -78,14 +81,14 @@ async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string):
   }
 }
 
-/** Rejects only when nothing is in progress any more, so that a step that cleans up sees the final state. */
+/** Waits for all promises before it rejects, so that a cleanup step sees the final state. */
 async function allEnded(promises: Iterable<Promise<void>>): Promise<void> {
   const results = await Promise.allSettled(promises);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure) throw failure.reason;
 }
 
-/** Takes their restart policies from the containers, so that a starting engine leaves them stopped. */
+/** Turns off the restart policies of the containers, so that a restarting engine leaves them stopped. */
 export async function disableRestarts(
   ctx: Ctx,
   engine: DockerClient,

@@ -26,7 +26,6 @@ export const objectKinds = [
   'config',
 ] as const;
 
-/** One of `objectKinds`. */
 export type ObjectKind = (typeof objectKinds)[number];
 
 const swarmKinds: readonly ObjectKind[] = ['service', 'node', 'secret', 'config'];
@@ -66,7 +65,7 @@ export interface EngineObjects {
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
    */
   inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null>;
-  /** The events `kill` among the last 256 events of the engine. Empty if it does not tell them. */
+  /** The `kill` events among the engine's last 256 events. Empty if the engine does not return them. */
   pastSignals?(ctx: Ctx): Promise<DockerEvent[]>;
 }
 
@@ -123,7 +122,9 @@ export function networkOwnerOf(container: Inspected): string | null {
   return /^container:(.+)$/.exec(asText(asObject(container['HostConfig'])['NetworkMode']))?.[1] ?? null;
 }
 
-/** Returns `otherwise` for swarm's kinds if the engine is not a manager, or is no longer one. */
+/**
+ * Returns an error handler that gives `otherwise` for Swarm's kinds if the engine is not, or no longer, a manager.
+ */
 function unlessManager<T>(kind: ObjectKind, otherwise: T): (reason: unknown) => T {
   return (reason) => {
     if (swarmKinds.includes(kind) && saysNoManager(reason)) return otherwise;
@@ -185,7 +186,9 @@ async function withRelated(docker: Docker, container: Inspected, signal: AbortSi
   };
 }
 
-/** Otherwise `docker run` of an image that Compose has built would get the names and routes of that Compose service. */
+/**
+ * Removes Compose labels that come from the image. Otherwise `docker run` of an image that Compose has built would get the names and routes of that Compose service.
+ */
 async function withoutInheritedProject(container: Inspected, inspectImage: InspectImage): Promise<Inspected> {
   const labels = Object.entries(labelsOf(container));
   const others = labels.filter(([name]) => !isComposeLabel(name));

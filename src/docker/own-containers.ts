@@ -15,7 +15,6 @@ import type { OwnImage } from './own-image.js';
 /** Called with `created` if there was no container, and with `replaced` if the new one replaces a stopped one. */
 export type OnCreate = (how: 'created' | 'replaced') => void;
 
-/** How one of the plugin's own containers is created. */
 export interface ContainerSpec {
   readonly name: string;
   /** `ceph`: the optional image with Ceph's client. By default, the data-plane image. */
@@ -30,7 +29,7 @@ export interface ContainerSpec {
   readonly securityOptions: readonly string[];
   /** How long the engine waits for the container to stop, at `docker stop` and at its own shutdown. */
   readonly stopTimeoutSeconds: number;
-  /** It may exist under its name for sleep (`createAsleep`). */
+  /** The container may exist under its sleeping name, which ends in `-asleep` (`createAsleep`). */
   readonly canSleep?: boolean;
 }
 
@@ -61,7 +60,6 @@ export interface JobContainerMount {
 /** The ID of an image, or the name of a volume that exists. */
 export type Pinned = { readonly image: string } | { readonly volume: string };
 
-/** How a pin is created (operations/suspension/pins.ts). Its command must be a static program in one of its binds. */
 export interface PinSpec extends Pick<ContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
   readonly pinned: Pinned;
 }
@@ -141,7 +139,7 @@ export class OwnContainers {
         const printed = code === 0 ? '' : await container.logs({ stdout: true, abortSignal });
         return { code, output: String(printed).trim() };
       } finally {
-        // After a timeout, the job goes on.
+        // After a timeout, the job keeps running.
         if (!abortSignal.aborted) await stopAndRemove(container, 0, abortSignal);
       }
     });
@@ -185,7 +183,7 @@ export class OwnContainers {
   }
 
   /**
-   * Creates the container under its name for sleep, so that `ensureContainer` only has to start it. Despite its restart policy,
+   * Creates the container under its sleeping name, so that `ensureContainer` only has to start it. Despite its restart policy,
    * the engine never starts a container that has not run before. Idempotent.
    */
   async createAsleep(ctx: Ctx, spec: ContainerSpec): Promise<void> {
@@ -230,7 +228,7 @@ export class OwnContainers {
    */
   removeContainer(ctx: Ctx, name: string, graceSeconds: number): Promise<void> {
     const run = async (abortSignal: AbortSignal) => {
-      // Otherwise this would find no container, and the new one would stay.
+      // Wait for a creation in progress. Otherwise this would find no container, and the new one would stay.
       await this.#creating.run(name, abortSignal, () => Promise.resolve());
       const filters = { label: [`${NAME_LABEL}=${name}`] };
       const renamed = await this.#docker.listContainers({ all: true, filters, abortSignal });
@@ -367,14 +365,14 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
   };
 }
 
-/** Switches off all that the image would add, so that nothing takes the pin for the application. */
+/** Turns off everything that the image would add, so that no tool mistakes the pin for the application. */
 function asPin(
   { Cmd = [], HostConfig, Labels, ...options }: CreateOptions,
   { pinned }: PinSpec,
   { Config, Id }: Docker.ImageInspectInfo,
 ): CreateOptions {
   const inherited = Object.keys(asObject(Config.Labels)).map((name) => [name, ''] as const);
-  // The engine would create an anonymous volume for each.
+  // Cover the image's volume paths with tmpfs. Otherwise the engine would create an anonymous volume for each.
   const covers = Object.keys(asObject(Config.Volumes)).map((Target) => ({ Type: 'tmpfs', Target }));
   const held = 'volume' in pinned ? [pinned.volume] : [];
   const volumes = held.map((Source) => {

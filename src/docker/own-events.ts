@@ -1,7 +1,6 @@
 /** Events of the plugin itself, in the form of Docker's. They go into the journal and the metrics, but not to policies. */
 import type { DockerEvent, EventListener } from './docker-event.js';
 
-/** What has happened to which object. */
 export type OwnEvent = Pick<DockerEvent, 'type' | 'action' | 'actorId' | 'attributes'>;
 
 /** Passes the events of the plugin on to its listeners. */

@@ -55,7 +55,6 @@ const IMPORT_TIMEOUT_MS = 180_000;
 /** Enough for 40 MB at 0.5 Mbit/s. */
 const PULL_TIMEOUT_MS = 900_000;
 
-/** Whether the engine has the image. */
 export type ImageState = 'unknown' | 'importing' | 'ready';
 
 /** Makes sure that the engine has the plugin's image, with the expected content. */
@@ -89,7 +88,7 @@ export class OwnImage {
   async ensure(ctx: Ctx): Promise<string> {
     this.#known = await this.#find(ctx);
     if (this.#known !== null) return this.#known;
-    // The import continues after the caller's time is over: otherwise a slow one would begin again with each mount.
+    // The import continues after the caller's timeout. Otherwise a slow import would restart with each mount.
     const importing = (this.#importing ??= this.#obtain({ ...ctx, signal: new AbortController().signal }));
     return unlessAborted(importing, ctx.signal).catch((cause: unknown) => {
       if (!ctx.signal.aborted) throw cause;
@@ -141,7 +140,9 @@ export class OwnImage {
     }
   }
 
-  /** Docker keeps the password of a registry in the client, so only a user can pull from a private one. Their image counts too. */
+  /**
+   * Pulls the image, unless a user has already pulled it. Only a user can pull from a private registry, because Docker keeps the password in the client.
+   */
   async #pull(ctx: Ctx, source: PublishedImage): Promise<string> {
     const name = await source.findName(ctx);
     const find = async () => {
@@ -161,7 +162,7 @@ export class OwnImage {
     const [repo, tag] = splitReference(source.reference);
     await call(ctx, `rename image ${name}`, async (abortSignal) => {
       await this.#docker.getImage(id).tag({ repo, tag, abortSignal });
-      // Upgrades and uninstall.sh know only the other name.
+      // Remove the registry's name, because upgrades and uninstall.sh know only the local name.
       await this.#docker.getImage(name).remove({ abortSignal });
     });
     return id;
@@ -172,7 +173,7 @@ export class OwnImage {
     const [fromImage, tag] = splitReference(name);
     const run = async (abortSignal: AbortSignal) => {
       const lines = (await text(await this.#docker.createImage({ fromImage, tag, abortSignal }))).split('\n');
-      // A download that fails after its beginning has a success status.
+      // If a download fails after it has begun, the HTTP status still says success.
       const error = lines.map((line) => asText(asObject(parseJson(line))['error'])).find(Boolean);
       if (error !== undefined) throw new AppError('unavailable', `cannot pull ${name}: ${error}`);
     };

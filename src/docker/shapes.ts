@@ -73,7 +73,7 @@ const hostConfig = z.looseObject(hostConfigFields);
 export type HostConfig = z.infer<typeof hostConfig>;
 
 const configFields = {
-  /** A request may have a single text. */
+  /** A request can have a string in place of the list. */
   Entrypoint: optional(z.union([z.array(text), z.string()])),
   Hostname: optionalText,
   Image: optionalText,

@@ -1,4 +1,4 @@
-/** Lets one project at a time change an object that projects share. The engine has no change that depends on a condition. */
+/** Serializes the changes to an object that several projects share. The engine has no conditional updates. */
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
@@ -6,7 +6,7 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 const mutexes = new WeakMap<DockerClient, KeyedMutex>();
 
 /**
- * Runs a change when no other one runs for the same object and client of an engine. It does not hold off users or other hosts.
+ * Runs a change while no other change runs for the same object and engine client. It does not lock out users or other hosts.
  * @param object such as `network proxy`
  */
 export function changeShared<Result>(

@@ -4,7 +4,6 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { call, openEngine, request } from './engine-call.js';
 
-/** One node of a Swarm, with its addresses. */
 export interface SwarmNode {
   /** The IP address from which the node connected to a manager. For a leader, this can be 0.0.0.0 or 127.0.0.1. */
   readonly address: string;

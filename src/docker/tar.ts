@@ -25,13 +25,11 @@ interface Header {
 
 const tar = createRequire(import.meta.url)('tar-stream') as TarStream;
 
-/** A regular file. Its name is relative. */
 export interface TarFile {
   readonly name: string;
   readonly content: string;
 }
 
-/** A symbolic link. */
 export interface TarLink {
   readonly name: string;
   readonly target: string;

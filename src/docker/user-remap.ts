@@ -1,6 +1,5 @@
 /** What Docker's `/info` says about userns-remap. */
 
-/** The user and the group that own a file. */
 export interface Owner {
   readonly uid: number;
   readonly gid: number;

@@ -17,7 +17,6 @@ export type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>;
 /** Other hosts cannot reach this host on the networks of its containers. */
 const CONTAINER_NETWORKS = /^(docker|br-[0-9a-f]{12}$|veth|cni|flannel|virbr)/;
 
-/** One IP address of this host. */
 export interface HostAddress {
   /** Name of the interface. */
   readonly name: string;

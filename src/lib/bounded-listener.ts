@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { getSystemErrorName } from 'node:util';
 
-/** After a quiet time, this number of connections does not have to wait. */
+/** The burst size: after a quiet period, this many connections are accepted without waiting. */
 export const ACCEPTS_AT_ONCE = 512;
 /** A connection costs the plugin about 0.25 ms, so this is a quarter of a core. */
 export const ACCEPTS_PER_SECOND = 1000;

@@ -9,7 +9,7 @@ export function connectStreams(one: Duplex, other: Duplex): void {
   const copy = (from: Duplex, to: Duplex) => {
     // A late error, after both directions have ended, must not end the process.
     from.on('error', () => undefined);
-    // Both pipelines, HTTP and TLS wait for the end of the connection: that is one more than Node expects.
+    // Both pipelines, HTTP and TLS each add listeners. That exceeds Node's default limit, which would print a warning.
     from.setMaxListeners(20);
     pipeline(from, to).catch(() => undefined);
   };

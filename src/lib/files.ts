@@ -5,7 +5,6 @@ import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
 import { quote } from './text.js';
 
-/** Who owns a file, and who may use it. */
 export interface FileRights {
   readonly mode: number;
   readonly uid: number;

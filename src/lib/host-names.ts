@@ -1,6 +1,5 @@
 /** The names by which users know the hosts of a cluster. Messages show them, and commands accept them. */
 
-/** What is needed to name a host. */
 export interface NamedHost {
   /** Its node ID. */
   readonly id: string;

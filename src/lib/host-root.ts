@@ -1,5 +1,5 @@
 /**
- * Reaches paths of the host that config.json does not mount, through the root directory of the process that has
+ * Accesses paths of the host that config.json does not mount, through the root directory of the process that has
  * started the plugin. This is for the plugin's own set-up, which cannot wait for the engine, and for system calls that
  * the engine does not offer. The content of users' files goes through docker/host-files.ts.
  */
@@ -26,7 +26,9 @@ export async function findHostRoot(view: View): Promise<string> {
   return parent === null ? view('/') : path.join(parent, 'root');
 }
 
-/** Like realpath(3), in another root directory. It does not fail: the path may be missing, and a loop of links stays one. */
+/**
+ * Like realpath(3), but below another root directory. It never fails: the path may be missing, and a loop of links is left unresolved.
+ */
 export async function resolveLinks(root: string, file: string): Promise<string> {
   let links = 0;
   const resolve = async (one: string): Promise<string> => {
@@ -39,7 +41,6 @@ export async function resolveLinks(root: string, file: string): Promise<string> 
   return resolve(file);
 }
 
-/** A file of the host, which may be missing. */
 export interface HostFile {
   /** Without symbolic links. */
   readonly onHost: string;
@@ -68,7 +69,9 @@ export async function isEmptyOnHost(view: View, hostPath: string): Promise<boole
   }
 }
 
-/** Waits until the host's disk has a file or a small directory with its content, and the directories above it. */
+/**
+ * Flushes a file or a small directory with its content to the host's disk, and also its parent directories.
+ */
 export async function syncOnHost(view: View, hostPath: string): Promise<void> {
   const root = await findHostRoot(view);
   let file = await resolveLinks(root, hostPath);

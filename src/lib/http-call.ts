@@ -17,8 +17,7 @@ export function openHttp(
   body?: string | Readable,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    // This listener must stay: without it, a connection error during the answer ends the process. Who reads the answer gets such
-    // an error too.
+    // This listener must stay: without it, a connection error during the answer ends the process. The reader of the answer gets that error too.
     const sent = send(options, resolve).on('error', reject);
     if (typeof body === 'object') pipeline(body, sent).catch(reject);
     else sent.end(body);

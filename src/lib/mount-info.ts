@@ -66,7 +66,7 @@ export interface MountTree {
 export interface MountDifference {
   /** Relative to the directories of the trees; empty for these themselves. */
   readonly at: string;
-  /** The copy has a mount there that the original does not have any more. Otherwise it lacks one. */
+  /** True if the copy has a mount that the original no longer has. False if the copy lacks a mount. */
   readonly isSurplus: boolean;
 }
 
@@ -82,7 +82,7 @@ function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEnt
   const way: MountEntry[] = [];
   let next = above.filter(({ id, parent }) => parent === id || !ids.has(parent));
   for (;;) {
-    // A mount hides its siblings below it.
+    // Of several mounts on one parent, the one with the shortest path hides the others.
     const [first] = next.toSorted((one, other) => one.mountpoint.length - other.mountpoint.length);
     if (first === undefined) return way;
     way.push(first);

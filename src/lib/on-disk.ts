@@ -1,7 +1,7 @@
 import { AppError } from '../errors.js';
 
 const LIMIT_MS = 10_000;
-/** Disk -> number of its calls that have no answer after their time limit. */
+/** Disk -> the number of its calls that are still pending after their time limit. */
 const stuck = new Map<string, number>();
 
 /**

@@ -10,7 +10,7 @@ export class RecentMap<K, V> extends Map<K, V> {
   override set(key: K, value: V): this {
     this.delete(key);
     super.set(key, value);
-    // To find the oldest entry takes long after many deletions.
+    // Check the size first: finding the oldest entry is slow after many deletions.
     if (this.size <= this.#limit) return this;
     const [oldest] = this.keys() as Iterable<K>;
     this.delete(oldest as K);

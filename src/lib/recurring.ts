@@ -58,7 +58,7 @@ export async function untilDue(
   signal: AbortSignal,
   pause = sleepToBeat,
 ): Promise<void> {
-  // Timers are not exact, so the last fast beat may come a little before the slow one.
+  // Timers are not exact, so the last fast tick may come a little before the slow one.
   const dueMs = performance.now() + msToBeat(slowMs) - fastMs / 2;
   do await pause(fastMs, signal);
   while (!signal.aborted && performance.now() < dueMs && isIdle());

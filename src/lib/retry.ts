@@ -1,7 +1,6 @@
 import type { Ctx } from '../context.js';
 import { sleep } from './sleep.js';
 
-/** How the pauses between retries grow. */
 export interface Backoff {
   readonly minMs: number;
   readonly maxMs: number;

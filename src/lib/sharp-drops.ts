@@ -2,20 +2,22 @@
  * Finds the snapshots or backups that retention must keep because the volume has shrunk sharply after them. Otherwise a schedule
  * replaces the last copy of the data with copies of an emptied volume. Pure functions.
  *
- * A decline is a row of copies of which each is at least a tenth smaller than the one before. It is a sharp drop if it ends at half
+ * A decline is a sequence of copies in which each is at least a tenth smaller than the one before. It is a sharp drop if it ends at half
  * of its first size, or below.
  *
  * INVARIANTS
- * - The copies themselves are the only memory. So the small copy that ends a drop stays too: it still shows the drop after the
+ * - No other state records a drop. So the small copy that ends a drop is kept too: it still shows the drop after the
  *   volume has been filled with other data.
  * - For snapshots at most two drops count, so those of a volume that is emptied every day do not fill its pool. For backups all count.
- * - To release the copies of a drop, delete its large ones, or pass only the copies from its end on.
+ * - To release the copies of a drop, delete its large ones, or pass only its last copy and the newer ones.
  */
 
-/** Returns the bytes of data in a copy. Leave out what an empty volume has too, such as the metadata of its file system. */
+/**
+ * Returns the bytes of data in a copy. It must exclude what an empty volume also has, such as the metadata of its file system.
+ */
 export type SizeOf<Copy> = (copy: Copy) => number;
 
-/** Copies in a row that have become smaller and smaller. */
+/** Consecutive copies, each smaller than the one before. */
 export interface Decline<Copy> {
   /** The last copy with the former size. */
   readonly before: Copy;

@@ -23,7 +23,6 @@ export function formatSize(bytes: number): string {
   return isExact ? text : `about ${text}`;
 }
 
-/** A size in the largest unit that fits, with at most two decimals. */
 export interface RoundedSize {
   /** For example `73.42 GiB`. */
   readonly text: string;

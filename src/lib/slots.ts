@@ -29,7 +29,7 @@ export class Slots {
     };
     this.#waiting.add(wake);
     await unlessAborted(promise, signal).catch((reason: unknown) => {
-      // The slot may have come together with the abort.
+      // The caller may have received a slot at the moment of the abort.
       if (!this.#waiting.delete(wake)) this.#release();
       throw reason;
     });

@@ -2,10 +2,11 @@
 import { AppError } from '../errors.js';
 import { quote } from './text.js';
 
-/** A name is also that of a directory and part of an image's tag, so it has only what both allow. */
+/**
+ * A name is also used for a directory and in an image tag, so it may contain only characters that both allow.
+ */
 export const SNAPSHOT_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,63}$/;
 
-/** Names one snapshot of one volume. */
 export interface SnapshotReference {
   readonly volume: string;
   readonly name: string;

@@ -2,14 +2,13 @@
  * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due, and which ones have expired. Pure functions.
  *
  * INVARIANTS
- * - Copies expire by their number, never by their age. So a wrong clock, or a host that was off, deletes at most one for each new one.
- * - The caller's order says which copy is newer, not their times.
+ * - Copies expire by their number, never by their age. So even after a wrong clock or a long downtime, at most one copy expires for each new one.
+ * - The order of the list decides which copy is newer, not the timestamps.
  */
 
 /** How often a schedule can take a copy. Each is a period of the calendar in UTC; weeks begin on Monday. */
 export const periods = ['hourly', 'daily', 'weekly', 'monthly'] as const;
 
-/** One of `periods`. */
 export type Period = (typeof periods)[number];
 
 /** How many copies to keep for each period. Empty: no schedule. */
@@ -27,7 +26,7 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** 1 January 1970 was a Thursday. */
 const DAYS_SINCE_MONDAY = 3;
-/** A clock that is corrected by less than this does not enter a period twice. */
+/** If the clock is set back by less than this, the previous period does not become due again. */
 const CORRECTION_MS = 600_000;
 
 /** Describes the syntax for users. */
@@ -45,7 +44,7 @@ export function parseSchedule(text: string): Schedule | null {
   return schedule;
 }
 
-/** Returns the one text that stands for a schedule. It is empty for none. */
+/** Returns the canonical text of a schedule. It is empty if there is no schedule. */
 export function formatSchedule(schedule: Schedule): string {
   const given = periods.filter((period) => schedule.has(period));
   return given.map((period) => `${period}:${String(schedule.get(period))}`).join(',');
@@ -72,8 +71,7 @@ export function periodNumber(period: Period, time: Date): number {
 }
 
 /**
- * Returns the periods that need a copy now: those whose newest copy is from another hour, day, week or month. That may also be a
- * later one, so the schedule goes on after the clock was set back.
+ * Returns the periods that need a copy now: those whose newest copy is from another hour, day, week or month. A copy from the future also counts, so that the schedule continues after the clock was set back.
  * @param copies the oldest first
  */
 export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[], now: Date): Period[] {
@@ -90,8 +88,7 @@ export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[],
 }
 
 /**
- * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all of its copies: a change of the
- * schedule that forgets one must not delete them.
+ * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all its copies, so that a user who omits a period by mistake loses nothing.
  * @param copies the oldest first
  */
 export function expiredCopies<Copy extends ScheduledCopy>(

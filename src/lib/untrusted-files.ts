@@ -1,7 +1,7 @@
 /**
  * Uses files in a directory to which one of the plugin's containers can write. Such a container faces the network. Once it is
  * compromised, each name in its directory can be a link to any file of the host, a pipe that blocks for ever, or a huge file, and can
- * change between two calls. So only the open file proves what it is.
+ * change between two calls. So all checks must use the open file descriptor, not the name.
  */
 import { closeSync, constants, openSync } from 'node:fs';
 import { type FileHandle, lstat, open } from 'node:fs/promises';
@@ -10,7 +10,9 @@ import path from 'node:path';
 import { AppError } from '../errors.js';
 import { unlessMissing } from './files.js';
 
-/** Opens only the name, which works for a socket too. Node.js lacks this constant, which is equal on x86-64 and ARM64. */
+/**
+ * Opens a path without opening the file, which also works for a socket. Node.js lacks this constant; it is the same on x86-64 and ARM64.
+ */
 const O_PATH = 0o10000000;
 /** What open(2) reports for a link, for a directory, and for a socket or a pipe without a reader. */
 const NOT_A_FILE = new Set(['ELOOP', 'EISDIR', 'ENXIO']);
@@ -57,7 +59,9 @@ export async function readUntrusted(file: string, maxBytes: number): Promise<Buf
   return buffer.subarray(0, bytesRead);
 }
 
-/** True if the directory has this name, whatever it stands for. Unlike `exists`, it follows no link to a disk that may hang. */
+/**
+ * True if a directory entry of any type has this name. Unlike `exists`, it does not follow a link, which could lead to a hung disk.
+ */
 export function hasEntry(file: string): Promise<boolean> {
   return lstat(file).then(
     () => true,
@@ -73,7 +77,7 @@ export function pathOfOpenFile({ fd }: FileHandle): string {
 /** Like `net.connect`, but a link to another socket refuses the connection. */
 export function connectUntrusted(socketPath: string): net.Socket {
   try {
-    // Synchronous, as is the search for the path in `net.connect`.
+    // Synchronous, like the path lookup in `net.connect`.
     const name = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
     return net.connect(`/proc/self/fd/${String(name)}`).once('close', () => {
       closeSync(name);

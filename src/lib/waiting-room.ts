@@ -1,12 +1,9 @@
 /**
- * Bounds what callers without credentials cost a server of this process. docs/security.md has these numbers.
+ * Limits what unauthenticated callers cost a server of this process. docs/security.md has these numbers.
  *
- * A new connection is a guest. It waits until it has sent its greeting, the first bytes, and until it is admitted. Then the server
- * gets a few kilobytes of it, for a few seconds. So the number of admissions bounds processor time, and the size of the room bounds memory.
+ * A new connection (a guest) waits until it has sent its first bytes (the greeting) and is admitted. The server then reads at most a few kilobytes from it, for a few seconds. So the rate of admissions limits processor time, and the size of the room limits memory.
  *
- * An address does not tell a host from its containers. So a caller with credentials shows that in its greeting, and does not wait.
- * Among the others, admission is round-robin by address, and then by the kinds of one address.
- * bounded-listener.ts bounds the number of new connections. plugin/roles/waiting-room.h does the same for etcd and the targets.
+ * A host and its containers have the same address. So a caller with credentials proves that in its greeting, and does not wait. The others are admitted round-robin by address, and within one address by the length of the greeting. bounded-listener.ts limits the rate of new connections. plugin/roles/waiting-room.h does the same for etcd and the targets.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { RequestListener } from 'node:http';
@@ -16,7 +13,6 @@ import { Duplex } from 'node:stream';
 /** `unauthenticated`: waits for admission. `invited`: does not wait. `trusted`: has no limits at all. */
 export type CallerKind = 'unauthenticated' | 'invited' | 'trusted';
 
-/** How fast a waiting room admits connections, and who gets them. */
 export interface WaitingRoomOptions {
   readonly admissionsPerSecond: number;
   /** Must cost little: it runs for each connection. Never rejects. Default: all are unauthenticated. */
@@ -25,23 +21,23 @@ export interface WaitingRoomOptions {
 
 /** With this number of guests, each new connection ends the oldest one. */
 export const MAX_GUESTS = 1024;
-/** After a quiet time, this number of unauthenticated callers does not have to wait. */
+/** The burst size: after a quiet period, this many unauthenticated callers are admitted without waiting. */
 export const ADMISSIONS_AT_ONCE = 64;
-/** For the wait, and again after it. */
+/** The time limit for waiting. The same limit applies again after the admission. */
 const STAY_MS = 15_000;
 /** A handshake and a join request have about 3 KiB together. */
 const GUEST_BYTES = 8192;
-/** A smaller piece counts as this, because its cost does not depend on its size. */
+/** A smaller chunk is counted as this many bytes, because the cost of a read does not depend on its size. */
 const PIECE_BYTES = 128;
 
-/** Of addresses and of kinds. The room forgets the oldest. */
+/** For how many addresses and kinds the last admission is remembered. The oldest are forgotten first. */
 const REMEMBERED_ADMISSIONS = 8192;
 
-/** Where a guest waits. A kind is an address with the length of a greeting. */
+/** The queue in which a guest waits. A kind is the combination of an address and the length of a greeting. */
 interface Place {
   readonly address: string;
   readonly kind: string;
-  /** Random: unauthenticated callers must not be able to win a tie. */
+  /** A random tie breaker, so that an unauthenticated caller cannot arrange to win a tie. */
   readonly lot: number;
 }
 
@@ -99,7 +95,9 @@ export class WaitingRoom {
     });
   }
 
-  /** Call it in an event of a connection that has proved who it is. Its limits end, and its admission does not count. */
+  /**
+   * Removes the limits of the current connection, and does not count its admission. Call it in an event handler of a connection that has authenticated.
+   */
   trustCurrent(): void {
     const guest = this.#current.getStore();
     if (!guest) return;
@@ -181,7 +179,7 @@ class Guest {
   /** True if the guest has sent its greeting, and waits for admission. */
   isWaiting = false;
   place: Place = { address: '', kind: '', lot: 0 };
-  /** What the server has not got yet. */
+  /** The bytes that the server has not read yet. */
   #received: Buffer = Buffer.alloc(0);
   #bytesLeft = GUEST_BYTES;
   readonly #deadline: NodeJS.Timeout;
@@ -193,7 +191,7 @@ class Guest {
     socket.on('error', () => undefined).on('data', this.#onData);
     socket.on('end', this.#onEnd).once('close', () => {
       clearTimeout(this.#deadline);
-      // What a tunnel has received completely must still be read.
+      // After a normal close, keep the stream: a tunnel must still read the buffered data.
       if (!socket.readableEnded || !socket.writableFinished) this.#stream?.destroy();
     });
   }
@@ -224,7 +222,7 @@ class Guest {
     this.isWaiting = true;
   }
 
-  /** The connection for the server, with the limits. */
+  /** Returns a stream that enforces the limits on this connection. */
   limited(): Duplex {
     const { socket } = this;
     this.#deadline.refresh();
@@ -247,7 +245,7 @@ class Guest {
     this.socket.resume();
   }
 
-  /** The connection itself, which is faster. */
+  /** Returns the plain socket without limits, which is faster. */
   release(): Socket {
     clearTimeout(this.#deadline);
     this.socket.off('data', this.#onData).off('end', this.#onEnd).pause().unshift(this.#received);

@@ -1,6 +1,5 @@
 /**
- * The queue for all work that has to be looked at again, as in Kubernetes' controllers. It holds only keys. A
- * run finds out from the current state what its key needs, so one run serves all requests before it.
+ * A work queue as in Kubernetes' controllers. It holds only keys. A run reads the current state to find out what its key needs, so one run serves all earlier requests for that key.
  *
  * INVARIANTS
  * - A key has at most one run at a time. If it is added during its run, it runs again afterwards.
@@ -29,13 +28,12 @@ export interface WorkQueueOptions {
   /** `add` waits this long, so that one run serves a burst of events. */
   readonly debounceMs?: number;
   /**
-   * For an owner that regularly finds out what needs work, and adds each such key unless the queue `has` it.
-   * The queue then sets no timer for a pause, so every run follows a decision of the owner.
+   * Set it if the owner polls for work, and adds each key unless the queue `has` it. The queue then sets no timer for a delayed key, so every run follows a decision of the owner.
    */
   readonly isPolled?: boolean;
 }
 
-/** The runs of a key that have asked for a retry, in a row. */
+/** The consecutive runs of a key that have asked for a retry. */
 export interface Retries {
   readonly count: number;
   /** Empty if the last one has not thrown. */
@@ -49,7 +47,7 @@ interface Delay {
 }
 
 const BACKOFF: Backoff = { minMs: 1000, maxMs: 60_000 };
-/** Node runs a longer timer at once. */
+/** Node fires a timer with a longer delay immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export class WorkQueue {
@@ -71,7 +69,7 @@ export class WorkQueue {
     this.#options = options;
   }
 
-  /** The keys whose run is in progress. The set follows the queue. */
+  /** The keys whose run is in progress. This is a live view, not a copy. */
   get running(): ReadonlySet<string> {
     return this.#running;
   }
@@ -99,7 +97,7 @@ export class WorkQueue {
     else this.#makeReady(key);
   }
 
-  /** Counts a failure of the key that its own run has not seen. The key then waits for its retry. */
+  /** Counts a failure of the key that happened outside of its run. The key then waits for its retry. */
   retryLater(key: string): void {
     if (this.#running.has(key)) return;
     this.#unqueue(key);
@@ -113,7 +111,7 @@ export class WorkQueue {
     this.#unqueue(key);
   }
 
-  /** Removes all keys but those that `isKept` accepts. */
+  /** Removes all keys except those that `isKept` accepts. */
   keepOnly(isKept: (key: string) => boolean): void {
     const keys = [...this.#delayed.keys(), ...this.#ready, ...this.#running, ...this.#retries.keys()];
     for (const key of new Set(keys)) if (!isKept(key)) this.remove(key);

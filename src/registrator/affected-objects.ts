@@ -8,7 +8,7 @@ export interface Affected {
   readonly kind: ObjectKind;
   /** Null: the event names no object, so all objects of the kind are listed again. */
   readonly id: string | null;
-  /** The event says all that there is to know, and the object must not be inspected. */
+  /** The object was removed, and must not be inspected. */
   readonly isGone?: boolean;
 }
 
@@ -46,8 +46,7 @@ export function affectedBy(event: DockerEvent): Affected[] {
 }
 
 /**
- * A removed local volume can have hidden one of the plugin, as in an import. After an inspection, the engine would never take the
- * labels of that one.
+ * Marks a removed volume as gone, so that it is not inspected. A local volume can have hidden a plugin volume of the same name, as in an import. After an inspection, the engine would never accept the labels of that plugin volume.
  */
 function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
   return type === 'volume' && action === 'destroy' ? { isGone: true } : {};

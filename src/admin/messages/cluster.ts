@@ -1,4 +1,3 @@
-/** Messages about the cluster, its etcd, its join tokens and its state backups. */
 import type { StateBackupFile } from '../../cluster/state-backup/state-backups.js';
 import type { FormationView } from '../../cluster/members/formation-view.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';

@@ -1,4 +1,3 @@
-/** Messages about past Docker events. */
 import type { EventRecord } from '../../cluster/state/records.js';
 
 /** GET /v1/events */

@@ -1,4 +1,3 @@
-/** Messages about the health of the plugin on this host. */
 import type { OlderRole } from '../../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../../docker/event-stream.js';
 import type { ImageState } from '../../docker/own-image.js';
@@ -13,7 +12,6 @@ export interface HealthMessage extends HealthReport {
   readonly version: string;
 }
 
-/** The health of the plugin on this host. */
 export interface HealthReport {
   readonly node: string;
   /** Cluster ID in this host's own file. The ID in etcd (ClusterMessage) can differ, for example with an external etcd. */

@@ -1,4 +1,3 @@
-/** Messages about the nodes of the cluster. */
 import type { ContainerProblem, NodeRecord } from '../../cluster/state/records.js';
 
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */

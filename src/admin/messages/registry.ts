@@ -1,5 +1,3 @@
-/** Messages about the registrator. */
-
 /** GET /v1/registry. Null if the registrator is turned off, or if the engine has not answered yet. */
 export interface RegistryMessage {
   /** True once all objects that existed when the registrator started are registered. */

@@ -1,4 +1,3 @@
-/** Messages about volumes. */
 import type { VolumeView } from '../../volumes/requests/volume-service.js';
 
 /** GET /v1/volumes */

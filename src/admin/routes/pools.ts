@@ -8,7 +8,7 @@ import type { PoolRequest, PoolService } from '../../volumes/pools/pool-service.
 import { get, post } from '../route.js';
 
 export interface PoolRouteDeps {
-  /** Lives as long as the process, so a change goes on after its caller has disconnected. */
+  /** The plugin's context, so that a change continues after its caller has disconnected. */
   readonly ctx: Ctx;
   readonly pools: Pick<PoolService, 'list' | 'problems' | 'create' | 'resize' | 'remove'>;
   readonly cephPools: Pick<CephPools, 'create' | 'defaultPool' | 'list' | 'setDefault'>;

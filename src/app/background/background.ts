@@ -26,7 +26,6 @@ export interface BackgroundParts {
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
-/** The running tasks. */
 export interface Background {
   readonly clustering: Clustering;
   readonly maintenance: StartedMaintenance;
@@ -125,7 +124,9 @@ function probeDepsOf({ host, cluster, volumes }: BackgroundParts, clustering: Cl
   };
 }
 
-/** Returns the problems that concern no single volume. Among the names of volumes, the empty one stands for this host. */
+/**
+ * Returns the problems that concern no single volume. Their key is the empty volume name, which means this host.
+ */
 function hostProblem({ host, cluster, volumes }: BackgroundParts): Readonly<Record<string, string>> {
   const { config, identity, shared } = host;
   const { cache, duplicate } = cluster;

@@ -1,4 +1,6 @@
-/** Asks etcd and Ceph what the metrics need. Only a scrape causes a question, and it gets its answer even if they are down. */
+/**
+ * Queries etcd and Ceph for the metrics. Only a scrape triggers a query, and the scrape succeeds even if they are down.
+ */
 import type { ClusterView } from '../../admin/cluster-view.js';
 import type { Ctx } from '../../context.js';
 import { reuseFor } from '../../lib/reuse.js';
@@ -44,7 +46,9 @@ export function createClusterProbe(ctx: Ctx, deps: ClusterProbeDeps): () => Prom
   };
 }
 
-/** If an answer is late, the caller gets the previous one, and the next caller gets the late one. */
+/**
+ * Returns a function that waits only briefly for `ask`. After a timeout it returns the previous answer, and the next call gets the late one.
+ */
 function latestAnswer<T>({ log }: Ctx, reuseMs: number, ask: () => Promise<T>): () => Promise<T | undefined> {
   let latest: T | undefined;
   const refresh = reuseFor(reuseMs, async () => {

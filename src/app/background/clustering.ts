@@ -34,7 +34,6 @@ import type { StartingService } from '../../volumes/requests/starting-service.js
 import { type SharedEngines, shareEngines } from './shared-engines.js';
 import type { ClusterExtension } from '../../cluster/extension.js';
 
-/** What this host's part of the cluster needs. */
 export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'records' | 'scheduling'> {
   readonly config: Config;
   readonly engine: Engine;
@@ -145,7 +144,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
 
 const HOSTNAME_MS = 60_000;
 
-/** The engine starts several programs to describe itself. */
+/** Caches the host name, because the engine runs several programs for each `docker info`. */
 function rememberHostname(engine: ClusteringParts['engine']): (ctx: Ctx) => Promise<string> {
   let known = { hostname: '', atMs: -Infinity };
   return async (ctx) => {

@@ -21,7 +21,7 @@ import { duplicateNodeText } from '../../volumes/volume-errors.js';
 export interface DuplicateNode {
   /** Name of the other host, which registered first; null if there is none. */
   host: string | null;
-  /** Whether `host` is known. That is so once etcd has answered for the first time. */
+  /** True once etcd has answered for the first time. Until then, `host` is unknown. */
   isChecked: boolean;
 }
 
@@ -35,7 +35,9 @@ export interface ThisHost {
   readonly addresses: readonly string[];
 }
 
-/** One silent etcd member costs the first attempt. After that, the client asks the others first. */
+/**
+ * The first attempt may fail on an etcd member that does not answer. The second one then prefers the other members.
+ */
 const FIRST_CHECKS = 2;
 const FIRST_CHECK_MS = 450;
 
@@ -88,7 +90,7 @@ async function checkOnce(
   self: ThisHost,
 ): Promise<void> {
   const host = await findDuplicate(ctx, state, await state.get(ctx, keys.alive(self.id)), self);
-  // The heartbeat may have checked meanwhile, and knows more.
+  // The heartbeat task may have checked meanwhile. Its result takes priority.
   if (!duplicate.isChecked) Object.assign(duplicate, { host, isChecked: true });
 }
 
@@ -118,7 +120,6 @@ export async function readBoot(paths: Pick<HostPaths, 'run' | 'view'>): Promise<
   return `${kernel.trim()} ${await readFile(file, 'utf8')}`;
 }
 
-/** What `CloneDetection` needs. */
 export interface CloneDetectionOptions {
   readonly state: Pick<State, 'get'>;
   readonly duplicate: DuplicateNode;
@@ -134,7 +135,9 @@ export class CloneDetection {
   #found: number | null = null;
   /** Revision of this host's first heartbeat since its start. */
   #first = Infinity;
-  /** True if one of these hosts runs. Then this host never takes over: its copies of the other's volumes are outdated. */
+  /**
+   * True if this host was found to be the clone of a running host. It then never takes over, because its copies of the volumes are outdated.
+   */
   #isClone = false;
 
   constructor(options: CloneDetectionOptions) {
@@ -164,8 +167,7 @@ export class CloneDetection {
   }
 
   /**
-   * After a restart with another name or address, this host's own heartbeat looks like that of another host until it expires. But
-   * nobody writes it again, as a running host does when its clone reports itself.
+   * True if another host has rewritten the heartbeat, which proves that it runs. After a restart with another name or address, this host's own old heartbeat also looks foreign until it expires. But only a running host rewrites its heartbeat when a clone reports itself.
    */
   #isWrittenAgain(host: string | null, alive: Entry | null): boolean {
     const revision = alive?.modRevision ?? 0;
@@ -174,8 +176,11 @@ export class CloneDetection {
   }
 
   /**
-   * When the host of a heartbeat was there, compared to this one. `earlier`: this host has not replaced that heartbeat, or only
-   * before etcd was restored from a state backup. `back`: this host has replaced it, and the other one has written it again.
+   * Compares the writer of a heartbeat with this host.
+   * - `same`: there is no heartbeat, or this host wrote it.
+   * - `earlier`: the other host registered first. This host has not replaced its heartbeat, or only before etcd was restored from a state backup.
+   * - `back`: this host has replaced the heartbeat, and the other host has written it again.
+   * - `later`: the other host registered after this one.
    */
   #orderOf(alive: Entry | null, heartbeat: AliveRecord | null): 'same' | 'earlier' | 'back' | 'later' {
     if (alive === null || heartbeat === null) return 'same';

@@ -11,7 +11,6 @@ import { records } from '../../cluster/state/records.js';
 import type { State } from '../../cluster/state/state.js';
 import type { TaskResults } from './task-results.js';
 
-/** What the tasks for etcd need. */
 export interface EtcdTasksDeps {
   readonly engine: Engine;
   readonly shared: SharedState;

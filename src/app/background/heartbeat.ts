@@ -19,7 +19,6 @@ import type { SpaceReports } from '../../volumes/space/space-reports.js';
 import { CLONE_REMEDY } from '../../volumes/volume-errors.js';
 import { CloneDetection, type DuplicateNode, readAddresses } from './duplicate-node.js';
 
-/** What the heartbeat reports, and where. */
 export interface HeartbeatOptions {
   state: State;
   node: string;
@@ -65,7 +64,7 @@ export type NodeDescription = Pick<
 
 const callTimeoutMs = 5_000;
 const DESCRIBE_MS = 10_000;
-/** While the engine starts, the first mount leads to a heartbeat after this time. */
+/** While the engine starts, the heartbeat begins within this time after the first mount. */
 const START_POLL_MS = 250;
 /** The time for three writes at the end, even if a busy disk delays one of them. The process has 8.5 s for its whole shutdown. */
 const closeTimeoutMs = 4_000;
@@ -90,8 +89,7 @@ export class Heartbeat {
   #aliveRevision = 0;
   #failing = false;
   /**
-   * Undefined until the engine has answered. It does so only after it has started its containers, which already use volumes. Without
-   * them, a host whose engine does not start is not alive, so that others can use its volumes.
+   * Undefined until the engine has answered. The engine answers only after it has started its containers, which already use volumes, so the heartbeat may begin earlier. If no volume is in use, a host whose engine does not start sends no heartbeat, so that other hosts can use its volumes.
    */
   #hostname: string | undefined;
   #lastDescription: NodeDescription | undefined;
@@ -202,7 +200,7 @@ export class Heartbeat {
     if (this.#hostname !== undefined || this.#options.isInUse())
       await this.#keepAlive(withDeadline(ctx, callTimeoutMs));
     else {
-      // The containers for which the heartbeat began have ended, and the engine still does not answer.
+      // The heartbeat began only because containers used volumes. They have ended, and the engine still does not answer.
       await this.#lease?.revoke(withDeadline(ctx, callTimeoutMs));
       this.#lease = null;
     }
@@ -271,7 +269,7 @@ export class Heartbeat {
     if (lease !== null && entry?.leaseId === lease.id) {
       // If the answer to the last write was lost, this host does not know the revision of that write yet.
       this.#noteWritten(entry.modRevision);
-      // Only a host that runs can write it again, which proves to the clone that it is one.
+      // Rewrite the heartbeat only if a clone has reported itself. That proves to the clone that the original is running.
       if (!this.#hasReport) return;
     }
     await this.#rejectIfDuplicate(ctx, entry);
@@ -279,7 +277,9 @@ export class Heartbeat {
     await this.#writeAlive(ctx, entry, this.#options.leaseMs ?? HEARTBEAT_MS);
   }
 
-  /** Another process on this host, for example of a second plugin. For other hosts see `CloneDetection`. */
+  /**
+   * Rejects if another process on this host, such as a second plugin, has overwritten the heartbeat. `CloneDetection` handles other hosts.
+   */
   #rejectIfOverwritten(entry: Entry | null): void {
     // No conflict if this host was the last to write the key: a new lease was granted, but not written to the key.
     if (entry === null || entry.modRevision === this.#aliveRevision) return;
@@ -305,7 +305,9 @@ export class Heartbeat {
     );
   }
 
-  /** Other hosts show it in their status: a clone may run where nobody looks. */
+  /**
+   * Records this host as a clone, so that `status` on other hosts shows it. Nobody may be watching the clone itself.
+   */
   async #reportClone(ctx: Ctx, node: string, hostname: string): Promise<void> {
     const { state } = this.#options;
     if (this.#cloneLease?.lost.aborted === false) return;

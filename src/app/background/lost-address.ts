@@ -9,7 +9,6 @@ import type { RecordCache } from '../../cluster/state/record-cache.js';
 
 const ANY = ['0.0.0.0', '::'];
 
-/** What it takes to find a lost address. */
 export interface LostAddressParts {
   readonly config: Pick<Config, 'targetAddress'>;
   readonly shared: Pick<SharedState, 'cluster'>;

@@ -102,7 +102,7 @@ async function awaitAll(ctx: Ctx, loops: readonly Promise<void>[]): Promise<void
 /** Repeats the check of whether the engine sees the plugin's mounts, until its result is known. */
 async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults): Promise<void> {
   const { engine, seenMounts, pace = PACE } = deps;
-  // The first beat could come too early.
+  // `runRecurring` would run the first check too early.
   await sleep(pace.mountCheckMs, ctx.signal);
   await runRecurring(ctx, {
     what: 'check whether the engine sees the mounts',

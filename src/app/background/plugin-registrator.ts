@@ -23,7 +23,6 @@ import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { withTargetFacts } from './target-facts.js';
 
-/** What the registrator needs in the plugin. */
 export interface PluginRegistratorDeps {
   readonly config: Config;
   readonly engine: Engine;

@@ -34,7 +34,6 @@ import type { DuplicateNode } from './duplicate-node.js';
 import type { PoolService } from '../../volumes/pools/pool-service.js';
 import type { Services } from '../services.js';
 
-/** What the reports about this host need. */
 export interface ReporterDeps {
   readonly config: Config;
   readonly identity: NodeIdentity;
@@ -167,7 +166,7 @@ function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
     () => [deps.problems(), deps.spaces.forRecord(), deps.waiting.problems()],
     () => void node.refresh(),
   );
-  // This host copies what others report about its volumes, before they can leave the cluster.
+  // Copy what other hosts report about this host's volumes now, because their reports disappear if they leave the cluster.
   deps.cache.onChange((changed) => {
     if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
   });
@@ -215,7 +214,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
   });
   const settings = keys.nodeSettings(identity.node);
   cache.onChange((changed) => {
-    // The settings are only deleted when the node is removed from the cluster: then its record must not be written again.
+    // Skip a deletion of the settings: it means that the node was removed from the cluster, and its record must not be written again.
     if (changed.includes(settings) && cache.get(settings) !== null) void heartbeat.refresh();
   });
   return heartbeat;

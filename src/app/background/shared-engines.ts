@@ -21,7 +21,6 @@ import type { Liveness } from '../../volumes/records/liveness.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { storingNode } from '../../volumes/records/volume.js';
 
-/** What the sockets for the engines need. */
 export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
   readonly config: Config;
   readonly engine: Engine;

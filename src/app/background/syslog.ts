@@ -1,8 +1,8 @@
 /**
  * Sends the logs of this host's containers to a syslog receiver (RFC 5424, with the length in front as in RFC 6587).
  *
- * Docker's own log files are the memory: after a restart, each log is read again from the last line that was sent. If the receiver is
- * unavailable, a limited number of lines waits, and the oldest are given up.
+ * Docker's own log files are the only durable buffer: after a restart, each log is read again from the last line that was sent. If the receiver is
+ * unavailable, a limited number of lines is queued, and the oldest are dropped.
  */
 import { readFile } from 'node:fs/promises';
 import { request } from 'node:http';
@@ -33,14 +33,12 @@ import { RecentMap } from '../../lib/recent-map.js';
 import { createBackoff, retryUntilDone } from '../../lib/retry.js';
 import { isAborted, sleep, unlessAborted } from '../../lib/sleep.js';
 
-/** What `startSyslog` needs. */
 export interface SyslogParts {
   readonly config: Pick<Config, 'dockerSocket' | 'syslog'>;
   readonly engine: Pick<Engine, 'info'>;
   readonly paths: HostPaths;
 }
 
-/** The task that sends logs. */
 export interface SyslogTask {
   /** Resolves when the task has ended. */
   readonly closed: Promise<void>;
@@ -70,10 +68,9 @@ export function startSyslog(ctx: Ctx, { config, engine, paths }: SyslogParts): S
   };
 }
 
-/** Where a `SyslogSender` reads and sends. */
 export interface SyslogDeps {
   readonly to: NonNullable<Syslog>;
-  /** The authority of the receiver's certificate. Without it, public authorities count. */
+  /** The certificate authority of the receiver. Without it, the public authorities are trusted. */
   readonly ca: Buffer | undefined;
   readonly hostname: string;
   readonly engineSocket: string;
@@ -82,7 +79,7 @@ export interface SyslogDeps {
 }
 
 const MOST_WAITING_CHARS = 16 * 2 ** 20;
-/** Containers whose position is known, also of those that no longer exist. */
+/** The maximum number of containers whose position is kept, including removed ones. */
 const MOST_POSITIONS = 10_000;
 const SAVE_MS = 5000;
 /** A line reaches the queue within this time. */
@@ -96,7 +93,9 @@ export class SyslogSender {
   readonly #deps: SyslogDeps;
   readonly #waiting = new Queue<LogLine>();
   #waitingChars = 0;
-  /** Container ID -> time of the last line that was sent or given up. The container that was last heard is last. */
+  /**
+   * Container ID -> time of the last line that was sent or dropped. The most recently active container is last.
+   */
   readonly #positions = new RecentMap<string, string>(MOST_POSITIONS);
   /** Logs without a position are read from this time, in seconds since 1970. */
   #since = 0;
@@ -162,7 +161,7 @@ export class SyslogSender {
     while (!ctx.signal.aborted) {
       const socket = this.#open();
       const ended = new AbortController();
-      // The signal ends all that waits for the socket. A promise that stays pending would collect what waits.
+      // Abort a signal to end all waits for the socket. Racing them against one pending promise would leak memory.
       socket.on('error', (reason) => {
         ended.abort(reason);
       });
@@ -223,7 +222,9 @@ export class SyslogSender {
     this.#since = Number(saved['savedAt']) || Date.now() / 1000;
   }
 
-  /** Saves what was sent a while ago: the kernel may still have the newest lines, and they are gone if the host loses power. */
+  /**
+   * Saves each position with a delay: the kernel may still buffer the newest lines, and a power failure would lose them.
+   */
   async #keepSaving(ctx: Ctx): Promise<void> {
     while (!ctx.signal.aborted) {
       const progress = this.#hasChanged ? this.#progress() : null;
@@ -249,7 +250,9 @@ export class SyslogSender {
   }
 }
 
-/** Leaves out containers with the label `openebs.syslog=off`, unless it comes from the image, which must not hide what it does. */
+/**
+ * Skips containers with the label `openebs.syslog=off`. Ignores the label if it comes from the image, so that an image cannot hide its logs.
+ */
 function unlessExcluded(ask: AskEngine, signal: AbortSignal): LogQuery['isWanted'] {
   const isOff = (object: unknown) => labelsOf(object)[SYSLOG_LABEL] === 'off';
   /** By the ID of the container. */

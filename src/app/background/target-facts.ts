@@ -31,7 +31,9 @@ const TIMEOUT_MS = 2_000;
 /** A target counts as down after this number of polls without an answer. */
 const MAX_FAILURES = 3;
 
-/** Adds the state of each target to the inspections of the engine, which does not know it. No event tells of a change. */
+/**
+ * Adds the state of each target to the engine's inspections. The engine does not know that state, and sends no event when it changes.
+ */
 export function withTargetFacts(
   objects: EngineObjects,
   roles: Pick<RoleContainers, 'observe' | 'isAsleep'>,
@@ -68,7 +70,7 @@ export function withTargetFacts(
     objects: withFacts,
     follow(ctx: Ctx, changed: (containerId: string) => void): Promise<void> {
       const run = async () => {
-        // Docker's event tells when a target wakes.
+        // A sleeping target needs no polls: Docker sends an event when it wakes.
         for (const [id, target] of targets)
           if (target.facts?.state !== 'asleep' && (await poll(ctx, target)) !== target.lastInspected)
             changed(id);

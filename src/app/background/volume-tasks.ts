@@ -29,7 +29,6 @@ import type { Task, TaskResults } from './task-results.js';
 import type { Services } from '../services.js';
 import type { ServiceTask } from '../../services/service.js';
 
-/** The parts that the tasks work on. */
 export interface VolumeTasksDeps {
   /** The image of this version of the plugin. */
   readonly image: string;
@@ -52,7 +51,6 @@ export interface VolumeTasksDeps {
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
 }
 
-/** When the tasks run, and where their results go. */
 export interface VolumeTasksOptions {
   readonly pace: Pace;
   readonly isIdle: () => boolean;
@@ -101,7 +99,7 @@ export class VolumeTasks {
     const ctx = this.#ctx;
     const { upkeep, waiting } = this.#deps;
     const { isIdle, pace } = this.#options;
-    // The writes of another host are no change on this one.
+    // Writes from another host do not count as a change on this one, so check for served volumes too.
     const isUnused = () => isIdle() && !upkeep.isServing();
     this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
     this.#startCheck(pace.checks, isUnused, () => upkeep.checkBackingFiles(ctx));
@@ -112,7 +110,7 @@ export class VolumeTasks {
 
   async #checkDevices(): Promise<void> {
     const { upkeep } = this.#deps;
-    // Without Docker's events, anything may have happened.
+    // Without Docker's events, changes can be missed, so treat everything as changed.
     if (!this.#options.reporter.hearsEvents()) upkeep.changes.noteAll();
     await upkeep.unmountStoppingDevices(this.#ctx);
   }
@@ -121,12 +119,14 @@ export class VolumeTasks {
     const { autogrow, upkeep, use } = this.#deps;
     const { isIdle, reporter } = this.#options;
     for (const name of await use.measure(this.#ctx)) upkeep.changes.note(name);
-    // A mount on another host can name the problem only if it learns of it before its time is over.
+    // Report early, so that a mount on another host can name the problem before it times out.
     if (!isIdle()) reporter.reportVolumes();
     for (const name of await autogrow.check(this.#ctx)) upkeep.followGrowth(name);
   }
 
-  /** These tasks are as frequent on an idle host: a step that has failed, or a container that hangs, causes no event. */
+  /**
+   * These tasks keep the fast interval on an idle host, because a failed step or a hung container causes no event.
+   */
   #retries(): Task[] {
     const { scheduler, upkeep } = this.#deps;
     return [
@@ -212,7 +212,9 @@ export class VolumeTasks {
     return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, run });
   }
 
-  /** A check begins even if the last one still waits for a disk, because it may find a problem of another disk. */
+  /**
+   * Starts each check on time, even if the last one still waits for a disk: it may find a problem on another disk.
+   */
   #startCheck(every: Intervals, isIdle: () => boolean, run: () => Promise<void>): void {
     const what = 'check the volumes';
     void runRecurring(this.#ctx, { what, every, isIdle, waitsFirst: true, overlaps: true, run });

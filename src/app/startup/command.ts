@@ -1,5 +1,5 @@
 /**
- * Registers the command `docker openebs` on the host, so that `docker plugin install` gives the whole product.
+ * Registers the command `docker openebs` on the host, so that `docker plugin install` installs the whole product.
  *
  * The host gets a copy, not a link into the plugin: only root can read Docker's directory, and the command must still explain a plugin
  * that was removed. The copy has the plugin's Node and its libraries, so it needs nothing of the host but a shell. This file imports
@@ -131,7 +131,9 @@ async function linkCommand(view: View): Promise<void> {
   await files.rename(unfinished, link);
 }
 
-/** Follows only the links on the way to it: on some systems, /usr/local is one. */
+/**
+ * Resolves symbolic links in the parent directories, but not the link itself. On some systems, /usr/local is a link.
+ */
 async function locateLink(view: View): Promise<string> {
   const { inPlugin } = await locateOnHost(view, path.dirname(COMMAND_LINK));
   return path.join(inPlugin, path.basename(COMMAND_LINK));

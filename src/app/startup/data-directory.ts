@@ -12,7 +12,9 @@ import { findParentProcess } from '../../lib/host-root.js';
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
 
-/** On a slow disk, the start calls again before the call of main.ts has ended. They must not mount twice. */
+/**
+ * On a slow disk, the application calls this again before the call from main.ts has ended. Both calls share one mount attempt.
+ */
 let running: Promise<void> | null = null;
 
 /**
@@ -35,7 +37,7 @@ async function mount(view: View, setting: string | undefined): Promise<void> {
     await syncPath(`${path.dirname(data.inPlugin)}/`);
   }
   await mkdir(state.inPlugin, { recursive: true });
-  // The data directory first: a note below the mount promises that it has one too.
+  // Write the data directory's note first: a note in the state directory implies that the data directory has one too.
   for (const directory of [data, state])
     if ((await readNote(directory)) !== wanted)
       await writeFileAtomic(path.join(directory.inPlugin, DATA_NOTE), `${wanted}\n`);

@@ -40,7 +40,6 @@ export async function loadNodeIdentity(
   return { ...identity, former: kept && kept.node !== node ? kept.node : null };
 }
 
-/** Stores the identity on disk. */
 export async function saveNodeIdentity(paths: IdentityPath, { node, cluster }: NodeIdentity): Promise<void> {
   await writeFileAtomic(paths.view(paths.identity), JSON.stringify({ node, cluster }));
 }
@@ -60,7 +59,6 @@ export async function applyRename(
   return refusal;
 }
 
-/** A change of NODE_ID. */
 interface Rename {
   readonly former: string;
   readonly node: string;
@@ -69,8 +67,7 @@ interface Rename {
 }
 
 /**
- * Returns why this host may only list its volumes: records still use its former node ID, so it would neither serve nor attach
- * its own. Null: the ID can change.
+ * Checks whether the node ID can change. If records still use the former ID, this host could neither serve nor attach its own volumes, so it may only list them. Returns that reason, or null.
  */
 export async function renameProblem(
   records: Pick<VolumeRecords, 'complete' | 'volumesOn'>,

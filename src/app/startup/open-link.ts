@@ -11,7 +11,6 @@ import { HostLink } from '../../cluster/link/host-link.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { LinkRecord } from '../../cluster/state/records.js';
 
-/** What the link depends on. */
 export interface LinkParts {
   readonly node: string;
   readonly config: Pick<Config, 'etcd' | 'targetAddress'>;

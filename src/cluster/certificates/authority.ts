@@ -8,7 +8,7 @@
  *   reports an error with the remedy.
  * - During a rotation the plugin replaces `successor.json` first, in one atomic write, and derives the other files from it. So
  *   after a crash the next start can complete the step.
- * - A rotation never goes back: the host does not trust a former authority again.
+ * - A rotation never goes back: the host never trusts a former authority again.
  */
 import { createPrivateKey, hash, X509Certificate } from 'node:crypto';
 import { mkdir, readFile, rm } from 'node:fs/promises';
@@ -82,8 +82,7 @@ export function readRotationProgress(directory: string): Promise<StoredProgress 
 }
 
 /**
- * Stores a step of a rotation on disk. The next `ensureAuthority` applies the step. Does nothing if this host has taken it, or
- * trusts only the new authority.
+ * Stores a step of a rotation on disk. The next `ensureAuthority` applies the step. Does nothing if this host has already completed the step, or trusts only the new authority.
  */
 export async function saveRotationStep(
   directory: string,

@@ -1,5 +1,5 @@
 /**
- * The certificates of this host, below the authority of the cluster (authority.ts). A lost one is harmless: the plugin issues a new
+ * The certificates of this host, signed by the authority of the cluster (authority.ts). A lost one is harmless: the plugin issues a new
  * one, with a new key, if the old one is missing, damaged, from another authority, without a needed address, or past two thirds of
  * its life. So after a crash between two files the next start issues what does not match.
  */
@@ -19,7 +19,6 @@ export interface KeyPair {
   readonly key: Buffer;
 }
 
-/** The certificates of this host and of its cluster. */
 export interface Certificates {
   /** Certificates of all trusted authorities, PEM. During a rotation there are two. */
   readonly ca: Buffer;

@@ -15,7 +15,7 @@ import {
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { isIP } from 'node:net';
 
-/** What it takes to sign: the certificate of an authority as PEM, and its key. */
+/** The certificate of an authority and its private key, with which this host signs. */
 export interface Signer {
   readonly pem: Buffer;
   readonly key: KeyObject;
@@ -62,7 +62,9 @@ export async function issueAuthority(keyPem: string, now: Date): Promise<string>
   return `${certificate.toString('pem')}\n`;
 }
 
-/** Issues a certificate that signs only itself. Whoever accepts it has to know it beforehand. Returns PEM. */
+/**
+ * Issues a self-signed certificate, as PEM. A peer can accept it only if it already knows this certificate.
+ */
 export async function issueSelfSigned(keyPem: string, now: Date): Promise<string> {
   const certificate = await X509CertificateGenerator.createSelfSigned(
     {
@@ -81,7 +83,6 @@ export async function issueSelfSigned(keyPem: string, now: Date): Promise<string
   return `${certificate.toString('pem')}\n`;
 }
 
-/** What a certificate says, and who signs it. */
 export interface LeafRequest {
   readonly commonName: string;
   readonly keyPem: string;
@@ -91,7 +92,7 @@ export interface LeafRequest {
   readonly now: Date;
 }
 
-/** Issues a certificate below an authority, as PEM. It expires with the authority at the latest. */
+/** Issues a certificate that an authority signs, as PEM. It expires with the authority at the latest. */
 export async function issueLeaf(request: LeafRequest): Promise<string> {
   const authority = new X509Certificate(request.authority.pem.toString());
   const publicKey = await importPublic(request.keyPem);

@@ -28,7 +28,6 @@ const MAGIC = Buffer.from('oebs\x01');
 const QUERY = 1;
 const REPLY = 2;
 
-/** A query or a reply. */
 export interface Datagram {
   /** Random for each search: only a host that received the query can answer it. */
   readonly nonce: Buffer;
@@ -42,7 +41,6 @@ export function clusterDigest(fingerprint: string): Buffer {
   return createHash('sha256').update(`openebs discovery\0${fingerprint}`).digest().subarray(0, DIGEST_BYTES);
 }
 
-/** Encodes a query, or a reply if it has a peer. */
 export function encode({ nonce, cluster, peer }: Datagram): Buffer {
   const datagram = Buffer.alloc(DATAGRAM_BYTES);
   MAGIC.copy(datagram);

@@ -35,7 +35,7 @@ export interface Search {
   readonly find: (ctx: Ctx) => Promise<readonly Address[]>;
 }
 
-/** The most hosts that a search returns, and the longest time that it takes. */
+/** The maximum number of hosts that a search returns, and its time limit. */
 export const findLimits = { peers: 64, ms: 5_000 } as const;
 
 /** Turns any `Search` into a `Discovery`: limits its time and its number of hosts, removes duplicates, translates errors. */
@@ -97,7 +97,6 @@ export function readHost(text: string): string | null {
   return readIp(text) ?? readName(text);
 }
 
-/** Checks whether a number is a TCP or UDP port. */
 export function isPort(port: number): boolean {
   return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }

@@ -17,10 +17,8 @@ import { NONCE_BYTES, clusterDigest, encode, decodeDatagram } from './datagram.j
  * 2365).
  */
 export const ownGroup = { group: '239.255.79.69', port: 23_793 };
-/** The address and the port of a multicast group. */
 export type MulticastGroup = Readonly<typeof ownGroup>;
 
-/** Where to search, and for which cluster. */
 export interface MulticastOptions extends MulticastGroup {
   /** Fingerprint of the cluster's authority. Hosts of other clusters do not reply. */
   readonly fingerprint: string;
@@ -96,7 +94,6 @@ async function openSender(address: string, receive: (datagram: Buffer) => void):
   }
 }
 
-/** Where this host answers queries, and what. */
 export interface AnnounceOptions extends MulticastGroup {
   /** IP address and port at which this host accepts join requests. */
   readonly self: Address;
@@ -107,7 +104,7 @@ export interface AnnounceOptions extends MulticastGroup {
 
 /** How often to check for new networks. */
 const POLL_MS = 30_000;
-/** Datagrams that this host reads. Hosts that get no reply because of this limit repeat their query. */
+/** The number of datagrams that this host reads per second. A host whose query is dropped repeats it. */
 const MAX_PER_SECOND = 64;
 
 /**

@@ -79,8 +79,7 @@ function isReachable(host: string | null | undefined): host is string {
 }
 
 /**
- * Where the user's program for discovery is. For a program that listens on a unix socket, like Docker's plugins. Protocol:
- * docs/discovery.md.
+ * The user's discovery program listens on a unix socket, like Docker's plugins. Protocol: docs/discovery.md.
  */
 export interface ExternalOptions {
   readonly path: string;

@@ -95,7 +95,6 @@ function readPath(argument: string): string {
   return hostPath(path.startsWith('/var/lib/') ? '/var/lib' : '/run')(path);
 }
 
-/** What the kinds of discovery need. */
 export interface DiscoveryDeps {
   /** Addresses in the join token, each `HOST:PORT`. */
   readonly addresses: readonly string[];

@@ -15,7 +15,6 @@ import { prune } from './prune.js';
 import type { ApiRequest, RequestKind } from './request.js';
 import { answerVolume, type VolumesDeps } from './volumes.js';
 
-/** All that the answers need. */
 export interface AnswerDeps extends CreationDeps, Pick<VolumesDeps, 'inventory' | 'nodes'> {}
 
 interface Call {
@@ -29,7 +28,9 @@ export type Answerer = (ctx: Ctx, api: AnswerDeps, call: Call) => Promise<void>;
 
 type Operation = (ctx: Ctx, api: AnswerDeps, request: ApiRequest, body: string) => Promise<HttpAnswer>;
 
-/** Images and files are not answered here, so only a container with a huge specification needs more. */
+/**
+ * Images and files do not pass through this module, so only a huge container specification comes near this limit.
+ */
 const MAX_BODY_BYTES = 32 * 2 ** 20;
 
 const json = { 'content-type': 'application/json' };
@@ -74,12 +75,12 @@ export async function answerRequest(
     });
   const limited = { ...ctx, signal: AbortSignal.any([ctx.signal, closed.signal]) };
   try {
-    // If the request is too long, the connection is still needed for the answer.
+    // Keep the connection open if the request is too long, so that the client gets the error.
     const sent = incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>;
     const body = await readText(sent, 'the request', MAX_BODY_BYTES);
     await answerer(limited, api, { request, response, body });
   } catch (reason) {
-    // A client that still sends its request could miss the answer.
+    // A client that is still sending its request could miss the answer.
     if (!incoming.readableEnded) await once(incoming.resume(), 'end').catch(() => undefined);
     const error = AppError.from(reason);
     if (response.headersSent) response.destroy();

@@ -1,6 +1,6 @@
 /**
  * Forwards the requests of Docker's clients to the engines of the cluster, and returns their answers as text. It also
- * asks all hosts at once, without waiting for those that are away. `engineOf` is for the plugin's work on one host.
+ * asks all hosts at once, without waiting for those that are unavailable. `engineOf` is for the plugin's work on one host.
  */
 import { type IncomingMessage, request as send } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -23,7 +23,6 @@ import { callHttp, type HttpAnswer, openHttp } from '../../lib/http-call.js';
 import { parseJson } from '../../lib/json.js';
 import { unlessAborted } from '../../lib/sleep.js';
 
-/** What the client needs to reach the engines of the cluster. */
 export interface ApiProxyDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
@@ -32,17 +31,15 @@ export interface ApiProxyDeps {
   readonly busyMs?: number;
 }
 
-/** A request to the Docker engine of one host. */
 export interface EngineRequest {
   readonly method?: string;
   /** With the query, without the version. */
   readonly path: string;
-  /** The version of the API that the client of the cluster speaks; empty: the engine's newest one. */
+  /** The API version that the client uses. Empty means the engine's newest version. */
   readonly version: string;
   readonly body?: string;
 }
 
-/** The answer of an engine, with its host. */
 export interface EngineAnswer extends HttpAnswer {
   readonly host: EngineHost;
 }
@@ -59,7 +56,7 @@ export interface HostResults<Value> extends Pick<HostAnswers, 'missing'> {
   readonly found: readonly { readonly host: EngineHost; readonly value: Value }[];
 }
 
-/** Whom `askAll` asks, and how long it waits. */
+/** Which hosts `askAll` queries, and how long it waits. */
 export interface Asking {
   /** Default: all hosts. */
   readonly hosts?: readonly EngineHost[];
@@ -74,20 +71,26 @@ interface Connection {
 
 interface Silence {
   readonly reason: string;
-  /** The call had the long timeout. Otherwise a call with that timeout asks again. */
+  /**
+   * True if the failed call had the long timeout. If it had not, a call with the long timeout tries the host again.
+   */
   readonly waitsIfBusy: boolean;
-  /** Other calls leave the host out until then. By the monotonic clock. */
+  /** Other calls skip the host until this time (monotonic clock). */
   readonly until: number;
 }
 
-/** No other host delays a call for longer, unless the call needs its answer. */
+/** The longest time that a call waits for another host, unless it has `waitsIfBusy`. */
 export const ANSWER_TIMEOUT_MS = 1800;
 const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
-/** One command consists of several calls. Only the first one waits for a host that does not answer. */
+/**
+ * How long calls skip a host that did not answer. A command makes several calls, and only the first one should wait.
+ */
 const SILENT_MS = 5000;
 
-/** Keeps a connection to an engine open between requests. A new one to another host costs both hosts milliseconds of work. */
+/**
+ * Keeps a connection to an engine open between requests. Opening one to another host costs both hosts milliseconds of processor time.
+ */
 class TunnelAgent extends EngineAgent {
   readonly #open: () => Promise<Duplex>;
 
@@ -112,7 +115,7 @@ class TunnelAgent extends EngineAgent {
 /** Asks one engine or all of them, with a version of the API that each one knows. */
 export class ApiProxy {
   readonly #deps: ApiProxyDeps;
-  /** By the node and its address. */
+  /** The key is the node ID and the address. */
   readonly #connections = new Map<string, Connection>();
   /** Node -> the versions that its engine speaks. */
   readonly #versions = new Map<string, { readonly until: number; readonly found: Promise<ApiVersions> }>();
@@ -143,13 +146,15 @@ export class ApiProxy {
     return this.unavailableMs(host) > 0;
   }
 
-  /** The version of the API for a client that speaks `wanted`: engines of different releases may have none in common. */
+  /**
+   * Returns the API version closest to `wanted` that the host's engine supports. Engines of different releases may have no version in common.
+   */
   async versionFor(ctx: Ctx, host: EngineHost, wanted: string): Promise<string> {
-    // The client has asked the engine of this host for its versions.
+    // The client has already negotiated its version with the engine of this host.
     if (host.peer === null || wanted === '') return wanted;
     let known = this.#versions.get(host.node);
     if (!known || performance.now() >= known.until) {
-      // Other callers wait for it too, so it does not end with this one.
+      // Other callers share this request, so it must not use this caller's signal.
       const signal = AbortSignal.timeout(this.isUnavailable(host) ? ANSWER_TIMEOUT_MS : this.#busyMs);
       const found = this.#send({ ...ctx, signal }, host, { path: '/version', version: '' }).then(
         ({ text }) => (parseJson(text) ?? {}) as ApiVersions,
@@ -205,8 +210,7 @@ export class ApiProxy {
   }
 
   /**
-   * Inspects what a client means. Unlike for `DockerClient`, the reference can be the beginning of an ID. Returns null
-   * after any error of the engine: one broken container must not fail the command.
+   * Inspects the object that a client names. Unlike in `DockerClient`, the reference can be an ID prefix. Returns null after any error of the engine: one broken container must not fail the command.
    */
   async inspect<Of extends Collection>(
     ctx: Ctx,
@@ -238,7 +242,9 @@ export class ApiProxy {
     };
   }
 
-  /** A host whose engine reports an error of its own counts as missing: that answer does not say that it has nothing. */
+  /**
+   * Lists the objects of all hosts. A host whose engine answers with a server error counts as missing, not as empty.
+   */
   async listAll<Of extends Collection>(
     ctx: Ctx,
     collection: Of,
@@ -259,7 +265,7 @@ export class ApiProxy {
     };
   }
 
-  /** Returns the answer as soon as it begins. It can still fail. */
+  /** Resolves when the headers of the answer arrive. Reading the body can still fail. */
   async stream(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<IncomingMessage> {
     const version = await this.versionFor(ctx, host, request.version);
     const options = this.#optionsOf(ctx, host, { ...request, version });
@@ -268,7 +274,7 @@ export class ApiProxy {
 
   async #send(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<EngineAnswer> {
     const options = this.#optionsOf(ctx, host, request);
-    // A request that waits for its connection would notice the signal only when that is open, or has failed.
+    // A request that waits for its connection would ignore the signal until that connection opens or fails.
     const call = () =>
       unlessAborted(callHttp(send, options, { body: request.body, maxBytes: MAX_ANSWER_BYTES }), ctx.signal);
     const answer = await call().catch((reason: unknown) => {
@@ -298,7 +304,7 @@ export class ApiProxy {
     let connection = this.#connections.get(key);
     if (!connection) {
       const { engines } = this.#deps;
-      // Later callers use the connection too, so it does not end with this one.
+      // Later callers reuse the connection, so it must not use this caller's signal.
       const agent = new TunnelAgent(() =>
         engines.open({ ...ctx, signal: AbortSignal.timeout(this.#busyMs) }, host),
       );

@@ -1,6 +1,5 @@
 /**
- * What the containers of a new Compose project will need. Compose creates them one after the other, but the first one decides the
- * host of all. Its labels name the Compose files, so the plugin reads the other services there.
+ * Predicts what the containers of a new Compose project will need. Compose creates them one after the other, but the first one decides the host of all. Its labels name the Compose files, so the plugin reads the other services there.
  */
 import { createRequire } from 'node:module';
 import path from 'node:path';
@@ -12,7 +11,7 @@ import { pathsOf, projectOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
 import type { HostFiles } from '../../docker/host-files.js';
 
-/** The containers that will follow. */
+/** The containers that Compose will create after the first one. */
 export interface Forecast {
   /** One for each service, with only the fields that decide a host. */
   readonly specs: readonly ContainerSpec[];
@@ -26,7 +25,7 @@ const UNKNOWN: Forecast = { specs: [], isUncertain: true };
 
 interface Project {
   readonly name: string;
-  /** Relative paths begin here. */
+  /** The base directory of relative paths. */
   readonly directory: string;
 }
 
@@ -65,7 +64,7 @@ interface Yaml {
 
 interface YamlDocument {
   readonly errors: readonly unknown[];
-  /** Also for Compose's own tags, `!reset` and `!override`. */
+  /** Compose's own tags, `!reset` and `!override`, also cause a warning. */
   readonly warnings: readonly unknown[];
   toJS(): unknown;
 }
@@ -125,7 +124,7 @@ interface ReadProject extends Project {
   readonly file: JsonObject;
 }
 
-/** The plugin does not know the variables and the home directory of whoever runs Compose. */
+/** The plugin knows neither the variables nor the home directory of the user who runs Compose. */
 const isLiteral = (text: string) => !/^~|\$/.test(text);
 
 /** Not `openebs.affinity`: it can name a container of the project that does not exist yet. */
@@ -168,7 +167,7 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
   return { specs: [spec], isUncertain };
 }
 
-/** Absolute paths, and the names that the volumes have in Docker. */
+/** Returns what a service mounts: absolute paths, and volumes by their names in Docker. */
 function sourcesOf({ directory, file, name: project }: ReadProject, service: JsonObject): string[] {
   const absolute = (source: string) => (isLiteral(source) ? path.resolve(directory, source) : source);
   const volumes = Object.values(asObject(service['volumes']))
@@ -179,7 +178,7 @@ function sourcesOf({ directory, file, name: project }: ReadProject, service: Jso
       const volume = asObject(asObject(file['volumes'])[source]);
       return externalName(source, volume) ?? (asText(volume['name']) || `${project}_${source}`);
     });
-  // Compose mounts those that come from a file.
+  // Compose bind-mounts the configs and secrets that come from a file.
   const files = ['configs', 'secrets'].flatMap((kind) =>
     listOf(service[kind]).map((item) => {
       const key = asText(asObject(item)['source'] ?? item);

@@ -1,4 +1,6 @@
-/** `docker ps` for all hosts. An engine only knows its own list, so this file evaluates all that compares containers with each other. */
+/**
+ * Implements `docker ps` for all hosts. An engine knows only its own containers, so this module applies the limit and the filters that compare containers with each other.
+ */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { isOwnContainer } from '../../docker/container-labels.js';
@@ -10,7 +12,6 @@ import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn }
 import { type Lookup, type ObjectLocation, placeholderId } from './lookup.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
 
-/** What is needed to list the containers of all hosts. */
 export interface ContainerListDeps {
   readonly proxy: ApiProxy;
   readonly lookup: Pick<Lookup, 'find' | 'remember'>;
@@ -28,7 +29,7 @@ export async function listContainers(
   const { proxy, lookup } = deps;
   const { query, version } = request;
   const period = await periodOf(ctx, deps, filtersIn(query));
-  // The engine has the usual error for a container that does not exist.
+  // Let the engine produce its usual error for a container that does not exist.
   if (!period) return proxy.ask(ctx, proxy.own(), { path: `/containers/json?${query.toString()}`, version });
   const answers = await askForLists(ctx, proxy, request);
   const refusal = refusalIn(answers);
@@ -38,7 +39,7 @@ export async function listContainers(
   const all = listed.filter(({ object }) => !isOwnContainer(object));
   const shownName = displayNames(all, containerName);
   const selected = await select(ctx, proxy, all, { ...period, limit: limitIn(query) });
-  // Programs ask for details of each container that they get.
+  // Only people get placeholders for unavailable hosts. A program would try to inspect each listed container.
   const isForPeople = isDockerCommand(request) && !query.has('filters');
   return answerWith([
     ...selected.map((one) => show(one, shownName(one))),
@@ -56,7 +57,7 @@ async function askForLists(ctx: Ctx, proxy: ApiProxy, { query, version }: ApiReq
   const ancestor = await withImageIds(ctx, proxy, filters['ancestor'] ?? []);
   const common = withFilters(query, { ancestor, before: [], since: [] });
   if (limitIn(query) < Infinity) {
-    // An engine would count the plugin's containers too. A limit includes stopped containers.
+    // The engine's limit would also count the plugin's containers. In Docker, a limit implies `all`.
     common.delete('limit');
     common.set('all', '1');
   }
@@ -68,13 +69,17 @@ async function askForLists(ctx: Ctx, proxy: ApiProxy, { query, version }: ApiReq
   return proxy.askAll(ctx, requestFor, { hosts });
 }
 
-/** Another host can have the same image under another name, or under none. */
+/**
+ * Adds the IDs of the images, because another host can have the same image under another name, or under none.
+ */
 async function withImageIds(ctx: Ctx, proxy: ApiProxy, images: readonly string[]): Promise<string[]> {
   const ids = images.map(async (image) => (await proxy.inspect(ctx, proxy.own(), 'images', image))?.Id ?? '');
   return [...images, ...(await Promise.all(ids)).filter((id) => id !== '')];
 }
 
-/** Removes what no engine knows: the label with the host, and the host in `web@node-2`. Null if nothing on this host can match. */
+/**
+ * Removes the parts of the filters that no engine knows: the host label, and the host in `web@node-2`. Returns null if nothing on this host can match.
+ */
 function filtersFor({ name: host }: EngineHost, filters: Filters): Filters | null {
   const labels = labelFiltersFor(host, filters);
   if (labels === null) return null;
@@ -111,7 +116,7 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Pr
   return Number.isNaN(since) || Number.isNaN(before) ? null : { since, before };
 }
 
-/** In seconds, with the fraction that a list lacks. NaN if there is no such container. */
+/** Returns the time in seconds, with the fraction that a list omits. NaN if there is no such container. */
 async function creationTime(ctx: Ctx, proxy: ApiProxy, { host, name }: ObjectLocation): Promise<number> {
   const created = (await proxy.inspect(ctx, host, 'containers', name))?.Created ?? '';
   const [fraction = ''] = /\.\d+/.exec(created) ?? [];
@@ -122,7 +127,9 @@ interface Selection extends Period {
   readonly limit: number;
 }
 
-/** Newest first. Inspects the containers of those seconds in which the order decides the result. */
+/**
+ * Returns the matching containers, newest first. A list has only whole seconds, so this inspects the containers whose exact time affects the result.
+ */
 async function select(
   ctx: Ctx,
   proxy: ApiProxy,
@@ -142,7 +149,9 @@ async function select(
   return selected.slice(0, limit);
 }
 
-/** Newest first. A container that is gone, or whose host does not answer, keeps the time of the list. */
+/**
+ * Adds the exact creation times, newest first. A container that cannot be inspected keeps the time from the list.
+ */
 async function withTimes(ctx: Ctx, proxy: ApiProxy, group: readonly Listed[]) {
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const timed = group.map(async (one) => {

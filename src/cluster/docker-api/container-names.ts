@@ -28,7 +28,7 @@ export async function reserveName<T>(
   try {
     return await action();
   } finally {
-    // The caller may have gone.
+    // The caller's signal may already have aborted.
     const signal = AbortSignal.timeout(TIMEOUT_MS);
     await lease?.revoke({ ...ctx, signal }).catch(() => undefined);
   }

@@ -1,4 +1,6 @@
-/** Keeps the Docker contexts up to date when hosts join or leave, in the folders for which `docker openebs` has asked. */
+/**
+ * Updates the Docker contexts when hosts join or leave, in each folder that `docker openebs` has registered.
+ */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
@@ -9,7 +11,6 @@ import { retryUntilDone } from '../../lib/retry.js';
 import type { HostFiles } from '../../docker/host-files.js';
 import { AppError } from '../../errors.js';
 
-/** What is needed to keep the Docker contexts up to date. */
 export interface ContextFollowerDeps {
   /** All paths are those of this host. */
   readonly files: Pick<HostFiles, 'kindOf' | 'read' | 'write'>;
@@ -19,7 +20,7 @@ export interface ContextFollowerDeps {
   readonly sockets: string;
 }
 
-/** Returns a function for the names of all hosts. It can be called often: it only acts when they have changed. */
+/** Returns a function that takes the names of all hosts, and updates the contexts if they have changed. */
 export function createContextFollower(
   ctx: Ctx,
   deps: ContextFollowerDeps,
@@ -39,7 +40,7 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
   const { files, list, sockets } = deps;
   const folders = (await unlessMissing(readFile(list, 'utf8')))?.split('\n') ?? [];
   for (const folder of folders.filter((line) => line !== '').map((line) => path.join(line, CONTEXTS))) {
-    // This throws while the engine starts. Whoever has removed the folder wants no contexts there.
+    // This throws while the engine starts. If the user has removed the folder, the plugin does not recreate it.
     if ((await files.kindOf(ctx, folder)) !== 'directory') continue;
     try {
       const existing = await files.read(ctx, folder);
@@ -49,7 +50,7 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
         ({ name, content }) => !isKnownContext(content) && write.some((one) => name.endsWith(one.name)),
       );
       if (unknown) throw new AppError('conflict', `${unknown.name} has an unknown format`);
-      // The engine cannot delete a file. For Docker, a link to nothing is no context either.
+      // The engine's API cannot delete a file, so this replaces it with a dangling link, which Docker ignores.
       const entries = [...write, ...remove.map((name) => ({ name, target: 'removed' }))];
       if (entries.length > 0) await files.write(ctx, folder, entries);
     } catch (err) {

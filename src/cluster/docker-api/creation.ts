@@ -14,13 +14,12 @@ import { chooseContainerHost, type NewContainer, type PlacementDeps } from './pl
 import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
 import { creatorOf } from './volumes.js';
 
-/** What is needed to create objects on the hosts of the cluster. */
 export interface CreationDeps extends PlacementDeps {
   readonly formers: FormerContainers;
   readonly images: Images;
   /**
    * Runs the action while no other host creates a container with this name.
-   * @throws `conflict` if one does
+   * @throws `conflict` if another host is creating one
    */
   readonly reserveName: <T>(ctx: Ctx, name: string, action: () => Promise<T>) => Promise<T>;
 }
@@ -50,13 +49,13 @@ export async function createObject(
   if (project === '') return proxy.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
   const host = await projects.find(ctx, project);
   const answer = await proxy.ask(ctx, host ?? proxy.own(), toEngine(request, body));
-  // Whoever creates a volume by hand may fill it before the project starts, so it must not be replaced by an empty one.
+  // A user who creates a volume by hand may fill it before the project starts, so the plugin must not replace it with an empty one.
   const isByHand = request.collection === 'volumes' && isDockerCommand(request);
   if (host === null && !isByHand) projects.noteNew(project, { collection: request.collection, body }, answer);
   return answer;
 }
 
-/** Updaters send the name as the inspection has it: with a slash. */
+/** Update tools copy the name from an inspection, where it begins with a slash. */
 const newNameIn = ({ query }: ApiRequest) => (query.get('name') ?? '').replace(/^\//, '');
 
 function toEngine({ collection, query, version }: ApiRequest, body: string) {
@@ -95,10 +94,10 @@ async function createContainer(
   });
   if (name !== '' && !keepsName) await rejectTaken(ctx, deps, name, host);
   const image = await images.bring(ctx, spec.Image ?? '', host, isDockerCommand(request));
-  // Not from `spec`, which lacks the fields that the engine has to reject.
+  // Parse the body again: `spec` omits invalid fields, and the engine must see them to reject them.
   const given = asObject(parseJson(body));
   const wanted = withImage(withoutHosts(given), image);
-  // Numbers in the body can be too long for JavaScript, so it is only changed if necessary.
+  // JavaScript would round large numbers in the body, so the original text is sent unless something has changed.
   const sent = isDeepStrictEqual(wanted, given) ? body : JSON.stringify(wanted);
   const answer = await proxy.ask(ctx, host, toEngine(request, sent));
   if (answer.status !== 201) return answer;
@@ -110,8 +109,7 @@ async function createContainer(
 }
 
 /**
- * Compose notes which image it expects a container to have, and replaces the container if this host has another one. Compose 1 has
- * no label for it: the image is part of the hash.
+ * Compose stores the expected image in a label, and replaces the container if this host has a different image. Compose 1 has no such label: the image is part of the hash.
  */
 const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
 
@@ -123,7 +121,7 @@ function withImage(spec: JsonObject, { kept, name }: ResolvedImage): JsonObject 
   return { ...spec, Image: name, Labels: { ...labels, [label]: kept.id } };
 }
 
-/** Renames a container. The new name must be free on all hosts, unless the container gets its own back. */
+/** Renames a container. The new name must be free on all hosts, unless the container had this name before. */
 export async function renameContainer(
   ctx: Ctx,
   deps: CreationDeps,

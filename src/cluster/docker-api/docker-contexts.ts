@@ -16,7 +16,7 @@ const CLUSTER = 'openebs';
 export interface DockerContext {
   readonly name: string;
   readonly socket: string;
-  /** A context with this name existed, and is for another engine. */
+  /** The user already has a context with this name for another engine. */
   readonly isForeign: boolean;
 }
 
@@ -40,7 +40,7 @@ export function planContexts(
 ): ContextChanges {
   const socketOf = (host: string) => path.join(sockets, 'hosts', `${host}.sock`);
   const wanted = new Map(hosts.map((host) => [host, socketOf(host)]));
-  // Last: a host can have the same name.
+  // Set last, so that it wins over a host with the same name.
   wanted.set(CLUSTER, path.join(sockets, CLUSTER_SOCKET));
   const endpoints = new Map(existing.map(nameAndEndpoint));
   const contexts = [...wanted].map(([name, socket]) => ({
@@ -54,7 +54,7 @@ export function planContexts(
       .filter(({ name, socket, isForeign }) => !isForeign && endpoints.get(name) !== `unix://${socket}`)
       .map((context) => ({ name: fileOf(context.name), content: contentOf(context) })),
     remove: [...endpoints]
-      // A user may have made others for the same sockets.
+      // Keep the contexts that a user has created for the same sockets under other names.
       .filter(([name, endpoint]) => endpoint === `unix://${socketOf(name)}` && !wanted.has(name))
       .map(([name]) => fileOf(name)),
   };

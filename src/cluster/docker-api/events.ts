@@ -1,4 +1,6 @@
-/** The events of all hosts as one stream. The order of one host's events never changes: Compose tells a restart from an end by it. */
+/**
+ * Merges the events of all hosts into one stream. It never reorders the events of one host, because Compose uses the order to tell a restart from an exit.
+ */
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -13,7 +15,7 @@ import type { ApiRequest } from './request.js';
 
 const PACE_MS = 2000;
 const MAX_LINE_CHARS = 4 * 2 ** 20;
-/** How many events of a host are recognized if they arrive again. An engine remembers 256. */
+/** How many events of a host are remembered to detect duplicates. An engine keeps its last 256. */
 const REMEMBERED = 512;
 
 interface EventDeps {
@@ -53,7 +55,7 @@ function eventsSince({ query, version }: ApiRequest, since: string | null) {
   return { path: `/events?${wanted.toString()}`, version };
 }
 
-/** All events of the past, in the order of time. */
+/** Sends the past events of all hosts, sorted by time. */
 async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
   const { proxy, request, response } = merging;
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
@@ -136,7 +138,7 @@ class EventSource {
     }
   }
 
-  /** After a gap, the engine repeats the events of the last second. */
+  /** Detects duplicates: after a reconnect, the engine repeats the events of the last second. */
   #isNew(line: string): boolean {
     const digest = hash('sha256', line, 'base64');
     if (this.#sent.has(digest)) return false;
@@ -145,7 +147,9 @@ class EventSource {
   }
 }
 
-/** A label with this name, for example of the image. Of two equal keys, a client would take the later one. */
+/**
+ * Matches an existing label with this name, for example from the image. It must be replaced, because a client takes the later of two equal keys.
+ */
 const HOST_ATTRIBUTE = /(?<=[{,])"openebs\.host":"[^"\\]*(?:\\.[^"\\]*)*"/;
 
 /** Adds the host, and remembers which containers it has. */

@@ -1,6 +1,5 @@
 /**
- * Remembers on which host a container was that somebody stops, renames, removes or prunes through the socket. Updaters replace a container
- * by a new one with the same name, and the new one needs the same host: a directory with the same path is empty on all others.
+ * Remembers the host of each container that a client stops, renames, removes or prunes through the socket. Update tools replace a container with a new one of the same name. The new one needs the same host, because its bind-mounted directories are empty on all other hosts.
  */
 import { hash } from 'node:crypto';
 import type { EngineHost } from '../engines/engines.js';
@@ -20,7 +19,6 @@ import type { Container, ContainerSpec, ContainerSummary } from '../../docker/sh
 import type { ApiProxy } from './api-proxy.js';
 import type { ObjectLocation } from './lookup.js';
 
-/** What is needed to remember the hosts of former containers. */
 export interface FormerDeps {
   readonly proxy: ApiProxy;
   readonly state: Pick<State, 'get' | 'transact'>;
@@ -30,9 +28,9 @@ export interface FormerDeps {
 
 /** New containers that may replace former ones. */
 export interface Successors {
-  /** Of the container. */
+  /** The name of the container. */
   readonly name: string;
-  /** Empty if they are in none. */
+  /** The Compose project; empty if there is none. */
   readonly project: string;
   readonly specs: readonly ContainerSpec[];
   readonly forecast: Forecast;
@@ -41,23 +39,27 @@ export interface Successors {
 /** The former container that a new one replaces. */
 export interface Predecessor {
   readonly host: EngineHost;
-  /** They have a directory, a device or a local volume in common, so no other host will do. */
+  /**
+   * The old and the new container share a directory, a device or a local volume, so they need the same host.
+   */
   readonly isBound: boolean;
-  /** The new one was made from the inspection of the former one: it even has its host name. */
+  /** The new container was created from an inspection of the former one: it has the same host name. */
   readonly isCopy: boolean;
   /** The new container is a copy, and has the name that the former one had. */
   readonly getsNameBack: boolean;
   readonly wasInProject: boolean;
-  /** The labels of the new one ask for another placement. */
+  /** The new container has different placement labels. */
   readonly hasOtherLabels: boolean;
 }
 
 const REMEMBERED_MS = 24 * 3_600_000;
-/** All names share a fixed number of records of a limited size. So nobody has to delete old ones. */
+/** All names are hashed to a fixed number of records of limited size, so old entries need no cleanup. */
 const RECORDS = 128;
 const PER_RECORD = 32;
 const TIMEOUT_MS = 2000;
-/** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
+/**
+ * The default host name that an engine gives a container. A create request has one only if it was copied from an inspection.
+ */
 const SHORT_ID = /^[\da-f]{12}$/;
 
 const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
@@ -66,7 +68,7 @@ const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
 /** Writes the records of former containers, and finds the predecessor of a new container in them. */
 export class FormerContainers {
   readonly #deps: FormerDeps;
-  /** What this process has noted, by key. It also works without etcd. */
+  /** The entries that this process has written, by key. They are also available without etcd. */
   readonly #noted = new Map<string, readonly FormerContainer[]>();
   readonly #writes = new KeyedMutex();
 
@@ -75,7 +77,8 @@ export class FormerContainers {
   }
 
   /**
-   * Call it before the container can lose its name. Returns what it was created with; null if it does not exist.
+   * Records the host of a container. Call it before the container can lose its name.
+   * @returns the spec of the container; null if it does not exist
    * @throws if its host does not answer
    */
   async note(ctx: Ctx, { host, name }: ObjectLocation): Promise<ContainerSpec | null> {
@@ -86,7 +89,7 @@ export class FormerContainers {
   }
 
   /**
-   * Call it before a prune.
+   * Records the host of all stopped containers. Call it before a prune.
    * @throws if the host does not answer
    */
   async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
@@ -98,7 +101,9 @@ export class FormerContainers {
     await this.#remember(ctx, notes);
   }
 
-  /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
+  /**
+   * A container of a project gets a second entry under its own name, because update tools omit the project label if the image has the same label.
+   */
   async #notesOf(ctx: Ctx, host: EngineHost, container: Container): Promise<FormerContainer[]> {
     const project = await composeProjectOf(container, (id) =>
       this.#deps.proxy.inspect(ctx, host, 'images', id),
@@ -157,8 +162,8 @@ export class FormerContainers {
   }
 
   /**
-   * Finds the container that these ones replace. Null if they are new ones, even if they have the name of a former one.
-   * @throws `unavailable` for a copy with directories whose host only etcd could tell
+   * Finds the container that the new containers replace. Returns null if they replace none, even if a name is the same.
+   * @throws `unavailable` for a copy that mounts directories, if etcd does not answer and the former host is unknown
    */
   async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {
     const { name, project, specs } = successors;
@@ -175,7 +180,7 @@ export class FormerContainers {
     );
   }
 
-  /** True if a container that exists, or its original, had this name on this host. */
+  /** True if this container, or the one that it was copied from, had this name on this host. */
   async hadName(ctx: Ctx, { host, name }: ObjectLocation, spec: ContainerSpec): Promise<boolean> {
     const successors = { name, project: '', specs: [spec], forecast: NO_FORECAST };
     const former = await this.#findNoted(ctx, successors, await this.#readShared(ctx, keyOf(successors)));
@@ -183,8 +188,7 @@ export class FormerContainers {
   }
 
   /**
-   * Some updaters create the copy under a temporary name while the original still exists. The original can be a copy too, so its ID
-   * need not be its host name.
+   * Searches the existing containers, because some update tools create the copy under a temporary name while the original still exists. Compares host names, not IDs, because the original can itself be a copy.
    */
   async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
     for (const { host, value: listed } of (await this.#deps.proxy.listAll(ctx, 'containers')).found)
@@ -206,7 +210,7 @@ export class FormerContainers {
     const found = newestFirst([...(this.#noted.get(keyOf(successors)) ?? []), ...(shared ?? [])])
       .filter((former) => former.project === project && (project !== '' || former.name === name))
       .flatMap((former) => this.#asPredecessor(former, successors) ?? []);
-    // Several hosts can have had this name, and an updater may have removed all before it creates the first again.
+    // Several hosts can have had a container with this name, and an update tool may have removed them all. So skip the hosts on which it has already recreated one.
     const isShared = project === '' && new Set(found.map(({ host }) => host.node)).size > 1;
     const free = isShared ? await this.#withoutName(ctx, name, found) : found;
     return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;
@@ -224,7 +228,7 @@ export class FormerContainers {
 
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
     const answers = await this.#deps.proxy.inspectAll(ctx, 'containers', name);
-    // For a name such as "db", the engine also finds a container whose ID begins like that.
+    // For a name such as "db", the engine also finds a container whose ID has this prefix.
     const taken = answers.found.filter(({ value }) => value.Name === `/${name}`).map(({ host }) => host.node);
     return found.filter(({ host }) => !taken.includes(host.node));
   }
@@ -240,7 +244,7 @@ export class FormerContainers {
     const paths = all.flatMap(pathsOf);
     const volumes = all.flatMap(volumesOf).filter((volume) => former.volumes.includes(volume));
     const sharesPath = former.paths.some((path) => forecast.isUncertain || paths.includes(path));
-    // With only other directories, the user means those of this host.
+    // If the new container mounts only different directories, the user means the directories of this host.
     const isSame = sharesPath || (paths.length === 0 && (volumes.length > 0 || mountNothing(former, same)));
     if (!host || !isSame) return null;
     const isCopy = same !== undefined && isCopyOf(former, same);
@@ -277,11 +281,11 @@ const isCopyOf = ({ hostname }: FormerContainer, spec: ContainerSpec) =>
 function asksForOtherPlacement(former: FormerContainer, spec: ContainerSpec, isSame: boolean): boolean {
   const placement = placementLabelsOf(spec);
   if (placement === former.placement) return false;
-  // Updaters leave out the labels that came from the image.
+  // Update tools omit the labels that came from the image.
   return placement !== '' || (isSame && !isCopyOf(former, spec));
 }
 
-/** Puts it first, in place of an older note of the same container. */
+/** Puts the entry first, and drops an older entry of the same container. */
 function withFormer(list: readonly FormerContainer[], former: FormerContainer): FormerContainer[] {
   const isOther = ({ name, node, project }: FormerContainer) =>
     name !== former.name || node !== former.node || project !== former.project;

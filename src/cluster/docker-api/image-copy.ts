@@ -6,7 +6,6 @@ import { refusalOf } from '../../docker/engine-call.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { ApiProxy } from './api-proxy.js';
 
-/** An image to copy from one host to another. */
 export interface ImageTransfer {
   /** A name with a tag, or an ID. */
   readonly image: string;
@@ -15,7 +14,7 @@ export interface ImageTransfer {
 }
 
 /**
- * Copies an image, and returns how the other engine calls it. An ID changes if the two engines store images in different ways.
+ * Copies an image, and returns its name or ID on the destination. The ID changes if the two engines use different image stores.
  * @throws `unavailable` if an engine does not answer, `conflict` if it refuses
  */
 export async function copyImage(

@@ -1,6 +1,5 @@
 /**
- * Copies images between the engines of the cluster, so that no registry is needed. The images of this host count, because
- * `docker images`, builds and pulls only use this host. But an older image replaces a newer one only if the user asks for it.
+ * Copies images between the engines of the cluster, so that no registry is needed. The image on this host takes priority, because `docker images`, builds and pulls use only this host. But an older image replaces a newer one only if the user asks for it.
  */
 import type { ServerResponse } from 'node:http';
 import type { EngineHost } from '../engines/engines.js';
@@ -17,16 +16,18 @@ import type { ApiRequest } from './request.js';
 
 const PROGRESS_MS = 200;
 const REMEMBERED = 1000;
-/** How long a pull counts for `docker run --pull always`, which does not pull again. */
+/**
+ * For this long after a pull, the image is copied at once: `docker run --pull always` would not pull a second time.
+ */
 const PULLED_MS = 10 * 60_000;
-/** `docker` pulls at once after it was told that an image is missing. */
+/** How long an offer is valid. `docker` pulls immediately after the error that an image is missing. */
 const OFFERED_MS = 5000;
 
 /** The events with which a host gets an image. */
 const ADDING_ACTIONS = ['load', 'pull', 'tag'];
 
 interface Offer extends ImageTransfer {
-  /** By the monotonic clock. */
+  /** When the offer expires (monotonic clock). */
   readonly until: number;
 }
 
@@ -41,7 +42,7 @@ interface Way {
 }
 
 interface EventSearch {
-  /** Of the image. */
+  /** The name of the image. */
   readonly name: string;
   /** Milliseconds since 1970. */
   readonly since: number;
@@ -50,20 +51,24 @@ interface EventSearch {
 
 /** The image of a new container. */
 export interface ResolvedImage {
-  /** How the host of the container calls it. */
+  /** The name or ID of the image on the container's host. */
   readonly name: string;
-  /** That host keeps its own image, because the one of this host may be older, or cannot run there. */
+  /**
+   * Set if the container's host keeps its own image, because the image on this host may be older, or cannot run there.
+   */
   readonly kept?: { readonly id: string; readonly warning: string };
 }
 
 /** Makes sure that the host of a new container has its image. */
 export class Images {
-  /** Copies continue when the client that wanted them has gone: the next attempt then finds the image. */
+  /**
+   * The plugin's context. A copy continues after its client disconnects, so that the next attempt finds the image.
+   */
   readonly #ctx: Ctx;
   readonly #proxy: ApiProxy;
   /** `IMAGE NODE` -> the copy that is in progress. */
   readonly #copying = new Map<string, Promise<void>>();
-  /** `IMAGE NODE` -> a copy that a program was told to request with a pull. */
+  /** `IMAGE NODE` -> a copy that starts when the client pulls the image, after it got "No such image". */
   readonly #offers = new RecentMap<string, Offer>(REMEMBERED);
   /** Image -> when somebody has last pulled it, by the monotonic clock. */
   readonly #pulled = new RecentMap<string, number>(REMEMBERED);
@@ -74,9 +79,9 @@ export class Images {
   }
 
   /**
-   * Gives the host of a new container the image that this host has, or else that of another host.
-   * @param showsProgress true for the command `docker`: it answers a missing image with a pull, and shows the progress of that
-   * @throws `not_found` to tell it that
+   * Copies the image to the host of a new container: from this host, or else from another one.
+   * @param showsProgress true for the `docker` command, which pulls a missing image and shows the progress
+   * @throws `not_found` to make `docker` pull; `answerPull` then copies the image
    */
   async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<ResolvedImage> {
     const having = await this.#hostsWith(ctx, name, to);
@@ -97,11 +102,11 @@ export class Images {
     return { name: await this.#copyOrOffer(ctx, name, { source, to }, showsProgress) };
   }
 
-  /** Returns how to call the image on its new host. */
+  /** Returns the name or ID of the image on its new host. */
   async #copyOrOffer(ctx: Ctx, name: string, { source, to }: Way, showsProgress: boolean): Promise<string> {
     const image = normalize(name);
     const hasTag = source.image.RepoTags.map(normalize).includes(image);
-    // An archive of an image has no digest, so it is only known by its ID.
+    // An image archive does not keep the digest, so an image without a matching tag is copied by its ID.
     const id = source.image.Id;
     const copy = { image: hasTag ? image : id, from: source.host, to };
     const pulledAt = this.#pulled.get(image) ?? -Infinity;
@@ -127,14 +132,16 @@ export class Images {
     return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
   }
 
-  /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
+  /**
+   * True if a user tagged, built or pulled the image on this host after the other host last received or used its own image.
+   */
   async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
     const engine = this.#proxy.engineOf(ctx, there.host);
     const users = await engine.list(ctx, 'containers', { ancestor: [there.image.Id] });
     const usedAt = Math.max(0, ...users.map(({ Created }) => Created * 1000));
     const taggedAt = Date.parse(there.image.Metadata.LastTagTime) || 0;
     const since = Math.max(createdAt(there), taggedAt, usedAt);
-    // A load can be a copy from another host, so it does not justify an image that is known to be older.
+    // A load may be a copy from another host, so it does not show that the user wants the older image.
     const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ADDING_ACTIONS;
     const [chosenAt, addedAt] = await Promise.all([
       this.#lastEvent(ctx, here, { name, since, actions: choices }),
@@ -143,14 +150,14 @@ export class Images {
     return chosenAt > addedAt;
   }
 
-  /** In nanoseconds since 1970; 0 if the engine remembers none. */
+  /** Returns the time of the last matching event, in nanoseconds since 1970; 0 if the engine has none. */
   async #lastEvent(
     ctx: Ctx,
     { host, image }: Source,
     { actions, name, since }: EventSearch,
   ): Promise<number> {
     const engine = this.#proxy.engineOf(ctx, host);
-    // An engine would wait for a time that its own clock has not reached.
+    // Use the engine's own clock: if `until` is in its future, the request blocks until then.
     const { nowMs } = await engine.info(ctx);
     if (Number.isNaN(nowMs) || since > nowMs) return 0;
     const filters = { type: ['image'], event: actions };
@@ -172,7 +179,7 @@ export class Images {
     return image ? [...prompt, { host: to, image }] : prompt;
   }
 
-  /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
+  /** True if this pull must start a copy between hosts, and not a download from a registry. */
   isOffered(pull: ApiRequest): boolean {
     return this.#offersOf(pulledImage(pull)).length > 0;
   }
@@ -189,7 +196,9 @@ export class Images {
     );
   }
 
-  /** Answers like a pull, with the progress. An error comes in the answer, which has begun before it. */
+  /**
+   * Runs the offered copies, and streams their progress in the format of a pull. The status is already sent when a copy fails, so the error goes into the body.
+   */
   async answerPull(request: ApiRequest, response: ServerResponse): Promise<void> {
     const offers = this.#offersOf(pulledImage(request));
     const write = (line: object) => response.writable && response.write(`${JSON.stringify(line)}\r\n`);
@@ -238,7 +247,7 @@ export class Images {
       'copying an image to the host of a new container',
     );
     await copyImage(this.#ctx, this.#proxy, copy, onBytes).catch((cause: unknown) => {
-      // Clients take a conflict for one of the container's name.
+      // Clients would interpret `conflict` as "the container name is in use".
       throw new AppError('unavailable', AppError.from(cause).message, { cause });
     });
   }

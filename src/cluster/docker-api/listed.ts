@@ -15,7 +15,7 @@ export interface Listed {
 
 /**
  * Joins the lists that the hosts have answered, each object with its host.
- * @param field has the list; null: the answer is the list
+ * @param field the field of the answer that contains the list; null: the answer is the list
  */
 export function listedIn({ found }: Pick<HostAnswers, 'found'>, field: string | null = null): Listed[] {
   return found.flatMap(({ host, text }) => {
@@ -30,7 +30,7 @@ export function refusalIn({ found }: HostAnswers): HttpAnswer | undefined {
   return found.some(({ status }) => status === 200) ? undefined : found[0];
 }
 
-/** The hosts whose objects are not in the list: they did not answer, or with an error. */
+/** The hosts whose objects are missing from the list, because they did not answer or returned an error. */
 export function missingIn({ found, missing }: HostAnswers): HostAnswers['missing'] {
   const failed = found.filter(({ status }) => status !== 200);
   return [

@@ -45,7 +45,9 @@ function listNetworks(answers: HostAnswers, request: ApiRequest): unknown {
 
 const SUMS = ['Containers', 'ContainersRunning', 'ContainersPaused', 'ContainersStopped', 'NCPU', 'MemTotal'];
 
-/** All other facts are those of this host: builds and images are here. */
+/**
+ * Sums the container counts of all hosts. The other fields come from this host, because builds and images use it.
+ */
 function addUp(answers: HostAnswers): unknown {
   const all = answers.found
     .filter(({ status }) => status === 200)

@@ -1,4 +1,6 @@
-/** Finds the host that has an object. Names are looked up as by one engine: a full ID first, then a name, then the beginning of an ID. */
+/**
+ * Finds the host that has an object. Resolves a reference in the same order as an engine: full ID, name, ID prefix.
+ */
 import { hash } from 'node:crypto';
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
@@ -9,21 +11,19 @@ import { asObject, asText, parseJson } from '../../lib/json.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import type { ApiProxy } from './api-proxy.js';
 
-/** What is needed to search the hosts for an object. */
 export interface LookupDeps {
   readonly proxy: ApiProxy;
   readonly inventory: Pick<Inventory, 'read'>;
 }
 
-/** The object whose host is to be found. */
 export interface ObjectQuery {
   /** `containers`, `exec`, `networks` or `volumes`. */
   readonly collection: string;
   /** ID or name; `web@node-2` is that of one host. */
   readonly reference: string;
-  /** Of the API; empty: the newest one of each engine. */
+  /** The API version. Empty means the newest version of each engine. */
   readonly version?: string;
-  /** The object will be deleted, so it has to be the right one. */
+  /** The object will be deleted, so the match must be unambiguous. */
   readonly isRemoval?: boolean;
 }
 
@@ -41,7 +41,7 @@ const BEGINNING = 2;
 interface Match {
   readonly host: EngineHost;
   readonly rank: number;
-  /** Every host has this volume: its driver says so. */
+  /** The volume has the scope `global`, so every host has it. */
   readonly isShared?: boolean;
   /** False if the host is only slow. */
   readonly isUnavailable?: boolean;
@@ -85,8 +85,8 @@ export class Lookup {
   }
 
   /**
-   * If no host has the object, the place is this host: its engine then gives the usual answer.
-   * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is
+   * Finds the host of an object. If no host has it, returns this host, whose engine then produces the usual error.
+   * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is unavailable
    */
   async find(ctx: Ctx, search: ObjectQuery): Promise<ObjectLocation> {
     const { proxy } = this.#deps;
@@ -123,7 +123,7 @@ export class Lookup {
     return available.map(({ host }) => host);
   }
 
-  /** The best matches, that of this host first. */
+  /** Returns the best matches. A match on this host comes first. */
   async #search(ctx: Ctx, search: ObjectQuery): Promise<readonly Match[]> {
     const { proxy } = this.#deps;
     const { collection, reference, version = '' } = search;
@@ -182,8 +182,7 @@ export class Lookup {
   }
 
   /**
-   * No inventory lists execs, but `docker exec` must also work on a host that is too slow for a search. A wrong guess does no harm,
-   * because the ID is unique. Its rank lets each real match win.
+   * Guesses the host of an exec. No inventory lists execs, but `docker exec` must also work on a host that is too slow for a search. A wrong guess does no harm, because the ID is unique. The guess has the worst rank, so a real match wins.
    */
   #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
     const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.proxy.isUnavailable(host));
@@ -194,7 +193,7 @@ export class Lookup {
   /** Reads `web@node-2`. */
   #withHost(reference: string): ObjectLocation | null {
     const at = reference.lastIndexOf('@');
-    // `@node-2` stands for a host that does not answer.
+    // `@node-2` alone is the placeholder that `docker ps` shows for a host that does not answer.
     if (at <= 0) return null;
     const hosts = this.#deps.proxy.hosts();
     const name = reference.slice(at + 1);
@@ -207,7 +206,9 @@ export class Lookup {
     );
   }
 
-  /** Call it for each container that a client gets to know: then the next request with its ID needs no search. */
+  /**
+   * Call it for each container ID that a client receives. The next request with this ID then needs no search.
+   */
   remember(id: string, { node }: EngineHost): void {
     const before = this.#known.get(id);
     this.#known.set(id, before === undefined || before === node ? node : null);
@@ -240,7 +241,7 @@ export class Lookup {
   async lastSeen(ctx: Ctx, host: EngineHost): Promise<LastSeen> {
     const { proxy, inventory } = this.#deps;
     const { containers, localVolumes } = (await inventory.read(ctx, host.node)) ?? NOTHING;
-    // The host may have been lost before it could report them.
+    // Add the containers that the host may not have reported before it became unavailable.
     const since = performance.now() - proxy.unavailableMs(host) - REPORT_MS;
     const created = this.#created.filter(({ at, node }) => node === host.node && at > since);
     return { containers: [...containers, ...created], localVolumes };
@@ -278,7 +279,9 @@ function matchOf(
   return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : BEGINNING };
 }
 
-/** Each host has a network `bridge`. To look at a volume does no harm, and Compose does so before it creates one. */
+/**
+ * True if any of several matches will do. Each host has a network `bridge`. Inspecting a volume is harmless, and Compose inspects each volume before it creates it.
+ */
 function canBeAny({ isShared = false }: Match, { collection, isRemoval = false }: ObjectQuery): boolean {
   return isShared || (!isRemoval && (collection === 'networks' || collection === 'volumes'));
 }

@@ -54,7 +54,7 @@ const ERROR_STREAM = 3;
 
 /** The error in the format of the output: plain text for a terminal, and otherwise a frame. */
 function streamError(start: string, text: string): Buffer | string {
-  // An answer with a length is the engine's refusal, and no output.
+  // An answer with Content-Length is an error of the engine, not the output of a process.
   if (/^content-length:/im.test(start.split(END_OF_HEAD)[0] ?? '')) return '';
   const isTerminal = (firstOutputByte(start) ?? 0) > ERROR_STREAM;
   if (isTerminal) return text;

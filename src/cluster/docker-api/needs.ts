@@ -18,7 +18,6 @@ import type { ProjectLocator } from './projects.js';
 
 const FILE_CHECK_TIMEOUT_MS = 10_000;
 
-/** What is needed to find out which hosts have what a container uses. */
 export interface NeedsDeps {
   readonly proxy: ApiProxy;
   readonly filesOf: (host: EngineHost) => Pick<HostFiles, 'kindOf' | 'read'>;
@@ -67,9 +66,8 @@ export async function findNeeds(
 }
 
 /**
- * Finds out to which hosts the directories and devices of these containers tie them. Usually that is this host. But if this
- * host lacks a path that another host has, the user means that one: here, the engine would mount a new, empty directory.
- * @throws `unavailable` if a host that could have it does not answer
+ * Finds the hosts to which the directories and devices of these containers bind them. Usually that is this host. But if this host lacks a path that another host has, the user means that host: here, the engine would mount a new, empty directory.
+ * @throws `unavailable` if a host that could have the path does not answer
  */
 export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly ContainerSpec[]): Promise<Need[]> {
   const paths = [...new Set(specs.flatMap(pathsOf))];
@@ -130,7 +128,7 @@ export async function rejectMissingPaths(
     const here = await filesOf(own).kindOf(ctx, path);
     if (here !== 'file' && here !== 'directory') continue;
     const there = await filesOf(host).kindOf(ctx, path);
-    // A directory in place of a file is what an engine leaves after such a mount.
+    // If an engine once mounted a missing file, it has left an empty directory at that path.
     if (there !== 'missing' && !(here === 'file' && there === 'directory')) continue;
     const inProject = specs.some((spec) => projectOf(spec) !== '');
     throw new AppError(

@@ -1,7 +1,11 @@
 /**
- * Decides on which host a new container runs: on that of its Compose project; else on that of the container that it replaces; else
- * where something is that it needs and that other hosts cannot use; else by its labels; else where the data of its volume is; else on
- * this host.
+ * Chooses the host of a new container. The first rule that applies decides:
+ * 1. the host of its Compose project
+ * 2. the host of the container that it replaces
+ * 3. the host with something that it needs and that other hosts cannot use
+ * 4. its placement labels
+ * 5. the host with the data of its volume
+ * 6. this host
  */
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
@@ -18,7 +22,6 @@ import { ambiguousError } from './lookup.js';
 import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
 import type { HostChoice } from './choice.js';
 
-/** What is needed to choose the host of a container. */
 export interface PlacementDeps extends NeedsDeps {
   readonly formers: Pick<FormerContainers, 'find'>;
   readonly scheduling: ContainerRanking;
@@ -37,7 +40,6 @@ export async function explainHost(
   return choose(ctx, deps, wanted, host && { hosts: [host], why: `project ${project} is there` });
 }
 
-/** A container that a client wants to create. */
 export interface NewContainer {
   /** Empty: the engine chooses one. */
   readonly name: string;
@@ -59,7 +61,7 @@ export async function chooseContainerHost(
   const project = projectOf(spec);
   const alone = { name, project: '', specs: [spec], forecast: NO_FORECAST };
   if (project === '') return choose(ctx, deps, alone, null);
-  // The copy of a container that was in no project can have the label from its image.
+  // A copy of a container without a project can still have the project label, inherited from its image.
   const former = isByCompose ? null : await deps.formers.find(ctx, alone);
   if (former?.isCopy === true && !former.wasInProject) return choose(ctx, deps, alone, null);
   return choose(ctx, deps, { ...alone, project }, await projectNeed(ctx, deps, container));
@@ -77,7 +79,7 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   if (!host || projects.isBeginning(project))
     return { hosts: [await beginProject(ctx, deps, container)], why: `project ${project} begins there` };
   const need = { hosts: [host], why: `project ${project} is there` };
-  // Compose stops at the first error, and does not start the containers that it has replaced until then.
+  // Check all services before the first one is replaced. Compose stops at the first error, and does not start the containers that it has already replaced.
   if (host.peer !== null && isByCompose && !isOneOff(spec))
     await projects.checkOnce(project, async () => {
       const forecast = await forecastFor(ctx, filesOf(proxy.own()), spec);
@@ -86,7 +88,9 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   return need;
 }
 
-/** All containers of a project decide together: one of them may have the volume, and another one a file of this host. */
+/**
+ * Chooses one host for all containers of a new project: one of them may need a volume, and another one a file of this host.
+ */
 async function beginProject(
   ctx: Ctx,
   deps: PlacementDeps,
@@ -134,10 +138,10 @@ async function choose(
   return { ...choice, keepsName: former?.getsNameBack === true && former.host.node === choice.host.node };
 }
 
-/** What is known when the labels or the data choose among the possible hosts. */
+/** The inputs for the choice among the possible hosts, by labels or by the location of data. */
 interface Options extends Successors {
   readonly former: Predecessor | null;
-  /** The host of the project, or that of the former container, if it decides. */
+  /** The host that the project or the former container prescribes; null if there is none. */
   readonly given: Need | null;
   /** A directory that this host lacks, and others have. */
   readonly elsewhere: Need | undefined;
@@ -171,7 +175,9 @@ async function findOptions(
   return { ...wanted, specs, former, given, elsewhere, isInProject: ofProject !== null, needs, possible };
 }
 
-/** The Compose files are on this host, so a path that they do not spell out is too. On another host, half of the project would start. */
+/**
+ * Keeps a project on this host if its Compose files have paths that the plugin cannot resolve. These paths are probably on this host, like the files. On another host, only half of the project would start.
+ */
 function unforeseenNeeds({ proxy }: PlacementDeps, { forecast }: Successors, needs: readonly Need[]): Need[] {
   const own = proxy.own();
   if (!forecast.isUncertain || forecast.specs.length === 0 || !needs.every((need) => has(need, own)))
@@ -181,7 +187,9 @@ function unforeseenNeeds({ proxy }: PlacementDeps, { forecast }: Successors, nee
   ];
 }
 
-/** The container had this host with the same labels before. If the scheduler refused now, an updater would have lost the container. */
+/**
+ * True if the container already ran on this host with the same labels. The scheduler is then skipped: if it refused, an update tool could not recreate the container that it has removed.
+ */
 function isSettled({ former, given }: Options): boolean {
   return given !== null && former?.hasOtherLabels === false && has(given, former.host);
 }
@@ -219,7 +227,7 @@ function formerNeed(
 
 /**
  * Chooses a host by the placement labels of all containers. Null if no container has such labels.
- * @throws `unavailable` if no host meets those of all
+ * @throws `unavailable` if no host satisfies the labels of all containers
  */
 async function chooseByAllLabels(
   ctx: Ctx,
@@ -228,7 +236,7 @@ async function chooseByAllLabels(
 ): Promise<HostChoice | null> {
   const labeled = options.specs.flatMap((spec) => {
     const placement = placementOf(spec);
-    // A container is replaced while the old one still has its port and its memory.
+    // Ignore the resources of a replacement: the old container still holds the same port and memory.
     return placement ? [{ placement, resources: options.given ? {} : resourcesOf(spec) }] : [];
   });
   const different = [...Map.groupBy(labeled, ({ placement }) => JSON.stringify(placement)).values()]
@@ -258,7 +266,7 @@ const prefersThisHost = (needs: readonly Need[], forecast: Forecast) =>
   forecast.isUncertain || needs.some(({ localVolume }) => localVolume !== undefined);
 
 /**
- * This host is the first one.
+ * Returns the hosts that meet all needs. If this host does, it comes first.
  * @throws `conflict` if there is none, or if it is unclear which local volume is meant
  */
 function possibleHosts(

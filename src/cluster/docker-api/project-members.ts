@@ -1,4 +1,4 @@
-/** Finds the containers of a Compose project. The label alone does not tell: images that Compose builds have it too. */
+/** Finds the containers of a Compose project. The label alone is not enough: images that Compose builds have it too. */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
@@ -37,7 +37,7 @@ async function membersAmong(
   const images = new Map<string, Image | null>();
   const inspectImage = async (id: string) => {
     if (!images.has(id)) {
-      // A host that stops answering now counts as one whose image is gone.
+      // If the host stops answering now, treat the image as deleted.
       const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
       images.set(id, await proxy.inspect(limited, host, 'images', id).catch(() => null));
     }

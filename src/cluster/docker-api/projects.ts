@@ -24,17 +24,16 @@ import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
 /**
- * A network or volume that Compose has created on this host before the first container of the project. Only that container shows where
- * the project belongs.
+ * A network or volume that Compose has created on this host before the first container of the project. It may have to move, because only that container decides the host of the project.
  */
 interface NewObject {
   /** `networks` or `volumes`. */
   readonly collection: string;
   readonly id: string;
   readonly name: string;
-  /** Of the request that created it. */
+  /** The body of the request that created it. */
   readonly body: string;
-  /** By the monotonic clock. */
+  /** When it was created (monotonic clock). */
   readonly at: number;
 }
 
@@ -45,7 +44,7 @@ interface Finding {
 }
 
 interface Choosing {
-  /** Of the containers that are being created. */
+  /** The specs of the containers that are being created. */
   readonly specs: Set<ContainerSpec>;
   readonly choice: Promise<HostChoice>;
   /** When it began, by the monotonic clock. */
@@ -60,7 +59,9 @@ type Choose = (specs: readonly ContainerSpec[]) => Promise<HostChoice>;
 const TOGETHER_MS = 200;
 const CHECKED_MS = 3000;
 const REMOVAL_MS = 60_000;
-/** Compose creates the first container within this time, also on busy hosts. An older volume has another purpose, and stays where it is. */
+/**
+ * Compose creates the first container within this time, even on busy hosts. An older volume was created for another purpose, and is never moved.
+ */
 const NEW_MS = 600_000;
 
 /** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
@@ -82,8 +83,8 @@ export class ProjectLocator {
   }
 
   /**
-   * The host of a project: it has the containers, or else the local volumes or the networks. Null if there are none.
-   * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is
+   * Returns the host that has the project's containers, or else its local volumes or networks. Null if there are none.
+   * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is unavailable
    */
   async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
     const prompt = await this.#search(ctx, project, false);
@@ -106,7 +107,7 @@ export class ProjectLocator {
     }
     const reported = await this.#findInReports(ctx, project, missing);
     if (reported) return reported;
-    // They can move while a host is waited for.
+    // Another request can move the new objects while this one waits for a host, so remember their IDs now.
     const newBefore = this.#newOf(project).map(({ id }) => id);
     const [volumes, networks] = await Promise.all([
       this.#list(ctx, 'volumes', { label, driver: ['local'] }, waitsIfBusy),
@@ -115,7 +116,7 @@ export class ProjectLocator {
     const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
     if (reportedVolumes) return reportedVolumes;
     const isOld = (id: string) => !newBefore.includes(id) && !this.isNew(project, id);
-    // Only this host has new ones. Another host's volume with the same name may have data.
+    // Only objects on this host can be new. A volume with the same name on another host may contain data.
     const binding = (having: Having) =>
       having.filter(({ host, ids }) => host.peer !== null || ids.some(isOld));
     const rest = chooseOne(project, binding(volumes.found)) ?? chooseOne(project, binding(networks.found));
@@ -126,8 +127,8 @@ export class ProjectLocator {
   }
 
   /**
-   * An uncertainty, if the last report of one of these hosts has the project.
-   * @throws `unavailable` if that host is
+   * Searches the last reports of the hosts that did not answer. If one lists the project, the result is uncertain.
+   * @throws `unavailable` if that host has no heartbeat
    */
   async #findInReports(ctx: Ctx, project: string, missing: HostAnswers['missing']): Promise<Finding | null> {
     for (const { host, reason } of missing) {
@@ -155,7 +156,9 @@ export class ProjectLocator {
     return choosing.choice;
   }
 
-  /** Whether a container must wait for `chooseOnce`: the chosen host may have only a part of the networks and volumes so far. */
+  /**
+   * True while the host of a new project is being chosen. A container must then wait for `chooseOnce`, because the chosen host may not have all networks and volumes yet.
+   */
   isBeginning(project: string): boolean {
     return this.#choices.has(project);
   }
@@ -192,7 +195,7 @@ export class ProjectLocator {
     answer: HttpAnswer,
   ): void {
     const { Driver, Labels, Name, Options } = volumeShape.parse(parseJson(answer.text));
-    // The engine also answers with a volume that existed before. Volumes of other drivers are on all hosts.
+    // The engine also returns 201 for a volume that already existed. Volumes of other drivers exist on all hosts.
     const isVolume = Driver === 'local' && Labels[PROJECT_LABEL] === project;
     if (answer.status !== 201) return;
     const name = Name || networkShape.parse(parseJson(body)).Name;
@@ -207,7 +210,7 @@ export class ProjectLocator {
   }
 
   #newOf(project: string): readonly NewObject[] {
-    // The choice of a host can wait for busy ones. A volume that did not bind the project to this host must then move with it.
+    // Measure the age at the start of the choice, which can wait long for busy hosts. A volume that counted as new then must still move with the project.
     const now = this.#choices.get(project)?.at ?? performance.now();
     const isNew = ({ collection, at }: NewObject) => collection === 'networks' || now - at < NEW_MS;
     return (this.#new.get(project) ?? []).filter(isNew);
@@ -218,16 +221,17 @@ export class ProjectLocator {
     return this.#newOf(project).some(({ id, name }) => id === reference || name === reference);
   }
 
-  /** Call it if no host can run a new project: then nothing of it stays, except volumes with data. Never rejects. */
+  /**
+   * Removes the networks and volumes of a new project that no host can run. Keeps volumes with data. Never rejects.
+   */
   async discard(ctx: Ctx, project: string): Promise<void> {
     for (const object of this.#newOf(project)) await this.#removeHere(ctx, object).catch(() => undefined);
     this.#new.delete(project);
   }
 
   /**
-   * Call it before the first container of a project is created on this host: its networks and volumes must be there too. All are
-   * removed here first. So nothing binds the project to the wrong host if the other one fails, and nothing is removed after a wait for it.
-   * @throws `conflict` if a volume is in use or has data. It stays, and binds the project from then on
+   * Moves the new networks and volumes of a project to `host`. Call it before the first container is created. It removes all of them here before it creates any there. So if `host` fails, nothing binds the project to this host, and no removal happens late, after a wait for `host`.
+   * @throws `conflict` if a volume is in use or has data. That volume stays, and binds the project to this host
    */
   async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
     const objects = host.peer === null ? [] : this.#newOf(project);
@@ -253,7 +257,7 @@ export class ProjectLocator {
    * @throws `conflict` for a volume that is in use or has data
    */
   async #removeHere(caller: Ctx, { collection, id, name, body }: NewObject): Promise<boolean> {
-    // Also if the client has gone: what is left would bind the project to this host.
+    // Continue even if the client disconnects: a leftover object would bind the project to this host.
     const ctx = withDeadline({ ...caller, signal: new AbortController().signal }, REMOVAL_MS);
     const own = this.#proxy.own();
     const request = { path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
@@ -263,7 +267,7 @@ export class ProjectLocator {
     const { Driver, Mountpoint, Options } = volumeShape.parse(parseJson(text));
     // A volume of another driver may have the name by now.
     if (status === 404 || (status === 200 && Driver !== 'local')) return false;
-    // The user may have replaced it with a volume whose data is elsewhere. The directory of such a volume is empty.
+    // The user may have replaced it with a volume whose data is elsewhere. Such a volume has an empty directory, so compare the options too.
     const isSame = isDeepStrictEqual(Options, volumeSpecShape.parse(parseJson(body)).DriverOpts ?? {});
     const isEmpty = () => unlessAborted(this.#isEmpty(Mountpoint), ctx.signal).catch(() => false);
     if (status === 200 && isSame && (await isEmpty()) && (await remove()).status === 204) return true;

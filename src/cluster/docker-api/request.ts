@@ -1,4 +1,6 @@
-/** Reads what decides which host gets a request to Docker's API. All the rest of a request is only copied. */
+/**
+ * Parses the parts of a Docker API request that decide which host gets it. The rest is forwarded unchanged.
+ */
 import type { Duplex } from 'node:stream';
 import { PROJECT_LABEL } from '../../docker/containers.js';
 import { AppError } from '../../errors.js';
@@ -24,7 +26,9 @@ export type RequestKind =
   | 'rename'
   | 'volume';
 
-/** The first that matches the method and the path. All other requests are of the kind `own`. */
+/**
+ * The first pattern that matches the method and the path applies. All other requests are of the kind `own`.
+ */
 const kinds: readonly (readonly [kind: RequestKind, pattern: RegExp])[] = [
   ['events', /^GET \/events$/],
   ['list', /^GET \/(containers\/json|info|networks|volumes)$/],
@@ -100,7 +104,7 @@ export function inspectedImage({ method, collection, name, action }: ApiRequest)
   return isInspection ? `${name}${decode(action.slice(0, -'/json'.length))}` : null;
 }
 
-/** True for a removal, and for a stop: the engine then removes a container that has `--rm`, or a prune does. */
+/** True for a removal, and for a stop: after a stop, `--rm` or a prune can remove the container. */
 export function mayEndContainer({ method, collection, action }: ApiRequest): boolean {
   return collection === 'containers' && (method === 'DELETE' || ['/stop', '/kill'].includes(action));
 }
@@ -116,7 +120,7 @@ const PROJECT = `${PROJECT_LABEL}=`;
 /** Docker's engine also accepts lines without a carriage return. */
 const LINE_END = /\r?\n/;
 const HEAD_END = /\r?\n\r?\n/;
-/** As in Docker's engine. The passwords of all registries are in one header. */
+/** The same limit as in Docker's engine. One header can contain the passwords of all registries. */
 const MAX_HEAD_BYTES = 2 ** 20;
 
 interface FirstRequest {
@@ -128,7 +132,9 @@ interface FirstRequest {
   readonly received: Buffer;
 }
 
-/** Reads a connection until its first request begins to send a body. Returns null if the client sends none. */
+/**
+ * Reads from a connection until the head of its first request is complete. Returns null if the client sends no request.
+ */
 export async function readRequestHead(client: Duplex): Promise<FirstRequest | null> {
   let received = Buffer.alloc(0);
   for await (const chunk of client.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
@@ -146,15 +152,15 @@ export async function readRequestHead(client: Duplex): Promise<FirstRequest | nu
 }
 
 /**
- * The head for the engine, which then closes the connection after its answer: the next request can be for another host.
- * @param url null: it stays as it is
+ * Rewrites the head so that the engine closes the connection after its answer, because the next request can be for another host.
+ * @param url the new URL; null keeps the original one
  */
 export function headFor(head: string, url: string | null): Buffer {
   const [first = '', ...headers] = head.split(LINE_END);
   const line = url === null ? first : first.replace(/^(\S+) \S+/, (_, method: string) => `${method} ${url}`);
   const isUpgrade = headers.some((header) => /^upgrade:/i.test(header));
   const kept = headers.filter((header) => !/^connection:/i.test(header));
-  // An upgrade can fail: then the connection also ends. HTTP/2 begins with a line that has no headers.
+  // The connection must also close if an upgrade fails. The preface of HTTP/2 must not get a header.
   const connection = first.startsWith('PRI ') ? [] : [`Connection: ${isUpgrade ? 'Upgrade, ' : ''}close`];
   return Buffer.from(`${[line, ...kept, ...connection].join('\r\n')}\r\n\r\n`, 'latin1');
 }

@@ -28,7 +28,6 @@ import {
   readRequestHead,
 } from './request.js';
 
-/** What the Docker API of the cluster needs from the rest of the plugin. */
 export interface ClusterApiDeps
   extends
     ApiProxyDeps,
@@ -100,8 +99,7 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
 }
 
 /**
- * Compose and other programs pull an image unless they can inspect it. So they see that of another host, and their container gets a
- * copy of it. The command `docker` needs no help, and shows the images of this host.
+ * Chooses the host for a request of the kind `own`. Compose and other programs pull an image unless they can inspect it. So their inspection goes to a host that has the image, and their container later gets a copy. The `docker` command sees only the images of this host.
  */
 async function hostForOwn(
   ctx: Ctx,
@@ -130,7 +128,7 @@ function isForOneEngine(request: ApiRequest): boolean {
   return kind === 'events' || (kind === 'list' && collection !== 'volumes' && !isDockerCommand(request));
 }
 
-/** Returns the place to which the request goes, or else who answers it in this process. */
+/** Returns the host to which the request is forwarded, or the function that answers it in this process. */
 async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<ObjectLocation | Answerer> {
   const { kind, name } = request;
   const own = { host: api.proxy.own(), name };
@@ -145,6 +143,6 @@ async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promis
   // Compose must see one engine. Otherwise it would take a project with the same name on another host for its own.
   const host = await api.projects.find(ctx, project);
   if (host) return { host, name };
-  // The project can begin on any host while Compose waits for its events.
+  // While Compose waits for the events of a new project, the project can start on any host.
   return kind === 'events' ? answerers.events : own;
 }

@@ -14,7 +14,6 @@ import type { Lookup } from './lookup.js';
 import type { ProjectLocator } from './projects.js';
 import { type ApiRequest, isDockerCommand, projectIn } from './request.js';
 
-/** What is needed to list and inspect the volumes of all hosts. */
 export interface VolumesDeps {
   readonly proxy: ApiProxy;
   readonly inventory: Pick<Inventory, 'read'>;
@@ -26,7 +25,7 @@ export interface VolumesDeps {
 
 const isShared = ({ Scope }: JsonObject) => Scope === 'global';
 
-/** The same for all views of a shared volume. */
+/** All hosts' views of one shared volume get the same key. */
 const keyOf = ({ host, object }: Listed) =>
   JSON.stringify([object['Driver'], object['Name'], isShared(object) ? '' : host.node]);
 
@@ -81,7 +80,9 @@ export async function listClusterVolumes(
   });
 }
 
-/** Compose must see the local volumes of one engine. Null for other requests. */
+/**
+ * Returns the host of the project that a request names, because Compose must see the local volumes of only one engine. Null for other requests.
+ */
 async function onlyHostFor(
   ctx: Ctx,
   { proxy, projects }: VolumesDeps,
@@ -91,7 +92,7 @@ async function onlyHostFor(
   return project === '' ? null : ((await projects.find(ctx, project)) ?? proxy.own());
 }
 
-/** @param needed its answer comes first, even if it is slow */
+/** @param needed a host whose answer is required, even if it is slow. That answer comes first */
 async function askAllAndWaitFor(
   ctx: Ctx,
   proxy: ApiProxy,
@@ -107,7 +108,9 @@ async function askAllAndWaitFor(
   return { found: [first, ...found], missing };
 }
 
-/** Returns whether a container on any host has a volume. If that is unknown, it says yes: people remove the volumes that are dangling. */
+/**
+ * Returns a check of whether a container on any host uses a volume. If that is unknown, the check returns true, because users delete the volumes that are listed as dangling.
+ */
 async function findUsed(
   ctx: Ctx,
   { proxy, inventory, nodes }: VolumesDeps,
@@ -150,7 +153,7 @@ export async function answerVolume(
   });
   const others = proxy.hosts().filter(({ node }) => node !== host.node);
   const askOthers = () => proxy.askAll(ctx, { path: pathOf(name), version }, { hosts: others });
-  // An engine keeps the labels of a volume until it finds the volume missing. Otherwise a new one with this name would get them.
+  // Make the other engines notice the removal. Otherwise they keep the volume's labels, and a new volume with this name inherits them.
   if (isRemoval && answer.status === 204) await askOthers();
   const volume = asObject(parseJson(answer.text));
   if (!isShared(volume)) return answer;

@@ -7,8 +7,7 @@ import { connectStreams } from '../../lib/connect-streams.js';
 
 /** Copies bytes between a client and an engine until both have finished. */
 export function connectClient(client: Socket, engine: Duplex): void {
-  // The end of the input does not tell whether the client still reads. If it has gone, even an empty write fails, which closes
-  // the connection to the engine. Otherwise a silent `docker attach` would stay open there.
+  // The end of the input does not show whether the client is still reading. If the client has disconnected, even an empty write fails, which closes the connection to the engine. Otherwise a silent `docker attach` would stay open there.
   engine.once('finish', () => {
     if (client.writable) client.write('');
   });
@@ -40,15 +39,15 @@ export function answerClient(client: Socket, requests: number, answer: RequestLi
 }
 
 /**
- * Answers in the form of Docker's API, so that `docker` prints the message.
- * @param requests after an error, `docker` asks four times for the version of the API, and then sends its command
+ * Answers with an error in the format of Docker's API, so that `docker` prints the message.
+ * @param requests how many requests to answer: after an error, `docker` asks four times for the API version, and then sends its command
  */
 export function refuse(client: Socket, error: AppError, requests = 5): void {
   const body = JSON.stringify({ message: error.message });
   // With the length, a client can also reuse the connection after HEAD.
   const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
   answerClient(client, requests, (request, response) => {
-    // A client that still sends its request could miss the answer.
+    // A client that is still sending its request could miss the answer.
     request.resume().once('end', () => {
       response.writeHead(httpStatusFor(error), headers).end(body);
     });

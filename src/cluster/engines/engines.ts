@@ -11,7 +11,6 @@ import type { Link } from '../link/link.js';
 import { knownPeers } from '../members/peers.js';
 import { connectEngine, engineRoute, liveEngineRoute, OPEN_MS } from './own-engine.js';
 
-/** What `Engines` needs. */
 export interface EnginesDeps {
   /** This host. */
   readonly node: string;
@@ -24,10 +23,9 @@ export interface EnginesDeps {
   readonly unavailableMs: (node: string) => number | null;
 }
 
-/** A host with a Docker engine. */
 export interface EngineHost {
   readonly node: string;
-  /** The name of the engine's host. If several hosts have the same one, their node ID follows. */
+  /** The host name. If several hosts have the same name, the node ID is appended. */
   readonly name: string;
   /** The record of the engine's host; null for this host. */
   readonly peer: PeerRecord | null;
@@ -65,7 +63,7 @@ export class Engines {
         .replaceAll(/[^\w.-]/g, '-')
         .slice(0, MAX_NAME);
     return [
-      // It has no record until it belongs to a cluster.
+      // This host has no peer record until it belongs to a cluster.
       { node, name: nameOf(node), peer: null },
       ...others
         .map((peer) => ({ node: peer.node, name: nameOf(peer.node), peer }))

@@ -11,7 +11,6 @@ import { serveSockets } from '../../lib/socket-server.js';
 import type { EngineHost, Engines } from './engines.js';
 import { connectClient, refuse } from './docker-client.js';
 
-/** Where the sockets are, and what they connect to. */
 export interface HostSocketsDeps {
   readonly directory: string;
   readonly engines: Pick<Engines, 'hosts' | 'open'>;

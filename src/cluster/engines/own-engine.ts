@@ -21,7 +21,9 @@ export const engineRoute: Route<undefined> = {
   timeoutMs: OPEN_MS,
 };
 
-/** The same tunnel, for a host with a heartbeat. If its kernel answers too, it is only busy: unauthenticated callers may fill its backlog. */
+/**
+ * The same tunnel with a longer timeout, for a host with a heartbeat. If its kernel accepts the connection, the host is only busy: unauthenticated callers may fill its backlog.
+ */
 export const liveEngineRoute: Route<undefined> = {
   ...engineRoute,
   connectTimeoutMs: OPEN_MS,

@@ -71,8 +71,7 @@ export async function listInventories(ctx: Ctx, state: Pick<State, 'range'>): Pr
 }
 
 /**
- * Whether the plugin has not run on the host since that final list. Call it after the list was read, so that it notices a start.
- * The plugin may have crashed before its first report: then only a change of the host's record shows that it has run.
+ * True if the plugin has not run on the host since it wrote its final list. Call it after reading the list, so that a start in between is noticed. If the plugin crashed before its first report, only a change of the host's record shows that it has run.
  */
 async function hasNotRunSince(
   ctx: Ctx,
@@ -87,8 +86,7 @@ async function hasNotRunSince(
 }
 
 /**
- * Whether the host listed its containers after the request. A list cannot be newer than its own record, unless etcd was replaced
- * meanwhile and counts its revisions anew: then it proves nothing.
+ * True if the host listed its containers after the request. If the list claims a higher revision than its own record, etcd was replaced and its revisions have restarted: such a list proves nothing.
  */
 export function isNewerThan(
   { modRevision }: Pick<Entry, 'modRevision'>,

@@ -18,14 +18,13 @@ import { isNewerThan } from './inventory.js';
 
 type Listed = Pick<InventoryRecord, 'containers' | 'localVolumes'>;
 
-/** What is needed to report the containers of this host. */
 export interface InventoryReporterOptions {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
   readonly engine: Pick<Engine, 'userContainers' | 'localVolumes'>;
   readonly stream: Pick<EventStream, 'subscribe'>;
-  /** Another host that has the same node ID: its containers are in the record. */
+  /** Names another host with the same node ID, if there is one. The record then belongs to that host. */
   readonly duplicate: { readonly host: string | null };
   readonly log: Log;
   /** Changes that follow each other within this time are written together. */
@@ -33,7 +32,9 @@ export interface InventoryReporterOptions {
 }
 
 const PAUSE_MS = 1000;
-/** Logged after this number of failures in a row: at its first start, the host is not registered yet. */
+/**
+ * A failure is logged only after this many in a row, because a host is not registered yet at its first start.
+ */
 const FAILURES = 5;
 const REGULAR_MS = 300_000;
 const REPORT_MS = 15_000;
@@ -72,8 +73,7 @@ export class InventoryReporter {
   }
 
   /**
-   * Marks the list as final: until the plugin runs again, Docker creates no container with one of its volumes. So other hosts know
-   * what this one has while it is switched off. They cannot notice if it starts again without a connection. Never throws.
+   * Marks the list as final: until the plugin runs again, Docker creates no container with one of its volumes. So other hosts can rely on the list while this host is switched off. If it restarts without a connection to etcd, they cannot notice that. Never throws.
    */
   async close(): Promise<void> {
     this.#closing.abort();
@@ -153,7 +153,9 @@ export class InventoryReporter {
     if (!ok) throw new AppError('conflict', 'another process has changed the records of this host');
   }
 
-  /** @param last has the list to use if the engine has stopped before the plugin, as when the host shuts down */
+  /**
+   * @param last the previous record. Its list is used if the engine has stopped before the plugin, as in a shutdown
+   */
   async #list(ctx: Ctx, last: InventoryRecord | null): Promise<Listed> {
     const { engine } = this.#options;
     const limited = last ? withDeadline(ctx, LAST_LIST_MS) : ctx;
@@ -186,7 +188,9 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
   return isDeepStrictEqual(contentOf(one), contentOf(other));
 }
 
-/** True if the list must be read again. A removal asks for a new list anyway, but placement does not, and nobody can ask an unavailable host. */
+/**
+ * True if the list must be read again. A volume removal requests a new list anyway, but placement does not, and an unavailable host cannot be asked.
+ */
 function mayChangeList(item: StreamItem): boolean {
   if (item.kind === 'gap') return item.gap.reason !== 'renewed';
   const { type, action, attributes } = item.event;

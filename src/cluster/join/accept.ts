@@ -19,7 +19,6 @@ import {
 } from './protocol.js';
 import type { Tokens } from './tokens.js';
 
-/** What a host needs to accept others. */
 export interface JoinDeps {
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>;
   readonly tokens: Tokens;

@@ -20,7 +20,6 @@ import {
   refusal,
 } from './protocol.js';
 
-/** What a host tells the cluster that it wants to join. */
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
   readonly token: JoinToken;
   /** The address of this host for others. If it is null, the local address of the connection to the cluster is used. */
@@ -89,7 +88,7 @@ async function checkAuthority(
   const socket = connect({ host, port, ...tlsFor(token), rejectUnauthorized: false });
   try {
     await reach(ctx, socket, 'connect', CONNECT_MS);
-    // The host is there, but the connections of unauthenticated callers may be ahead of this one.
+    // The host is reachable, but connections of unauthenticated callers may be queued ahead of this one.
     await reach(ctx, socket, 'secureConnect', BACKLOG_WAIT_MS);
     const { issuerCertificate } = socket.getPeerCertificate(true) as {
       issuerCertificate?: { raw?: Buffer };

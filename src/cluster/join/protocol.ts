@@ -4,7 +4,6 @@ import { z } from 'zod';
 /** The path of the POST request. */
 export const JOIN_PATH = '/v1/join';
 
-/** The body of a join request. */
 export const joinRequest = z.object({
   id: z.string().max(64),
   secret: z.string().max(200),
@@ -15,7 +14,6 @@ export const joinRequest = z.object({
   /** Secret ID of this join. A retry has the same one, so that the token counts the host once. */
   attempt: z.string().min(20).max(100),
 });
-/** What a host sends to join. */
 export type JoinRequestBody = z.infer<typeof joinRequest>;
 
 /** The body of the answer to a host that may join. */

@@ -11,7 +11,6 @@ const shape = z.object({
   id: z.string().regex(/^[a-z0-9]{8,32}$/),
   secret: z.string().regex(/^[A-Za-z0-9_-]{20,100}$/),
 });
-/** The content of a join token. */
 export type JoinToken = z.infer<typeof shape>;
 
 const PREFIX = 'openebs-join-1-';

@@ -9,7 +9,6 @@ import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { newTokenId } from './token-text.js';
 
-/** The limits of a new token. */
 export interface TokenOptions {
   /** 1 minute to 7 days; default: 1 hour. */
   readonly ttlMs?: number | undefined;

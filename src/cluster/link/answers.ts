@@ -23,7 +23,6 @@ import {
 import type { IncomingCall, Routes } from './routes.js';
 import type { Trust } from './trust.js';
 
-/** What it takes to answer calls. */
 export interface AnswersDeps {
   /** This host. */
   readonly node: string;
@@ -58,7 +57,7 @@ export class Answers {
     if (request.url?.startsWith(ROUTE_PREFIX) !== true) return this.#answerPublic(request, response);
     const from = this.callerOf(request);
     if (from === null) {
-      // The record of a host that has just started may still be on its way, so a retry can succeed.
+      // The record of a host that has just started may not be in the cache yet, so a retry can succeed.
       const text =
         'it does not know the caller as a host of its cluster. To find out why, run on both hosts: docker openebs status';
       this.#reject(response, 403, new AppError('unavailable', text));
@@ -79,12 +78,12 @@ export class Answers {
   /** Answers the request for a tunnel. `head` is what the caller has already sent after it. */
   async openTunnel(request: IncomingMessage, caller: Duplex, head: Buffer): Promise<void> {
     const from = this.callerOf(request);
-    // Node before 24.9 ignores `shouldUpgradeCallback`, and would let everybody in.
+    // Node before 24.9 ignores `shouldUpgradeCallback`, so unauthenticated callers can get here.
     if (from === null) {
       caller.destroy();
       return;
     }
-    // This must happen at once: after the end of the input it would be too late.
+    // Do this before any await: `unshift` fails once the input has ended.
     caller.unshift(head);
     caller.on('error', () => undefined);
     try {
@@ -147,7 +146,7 @@ export class Answers {
   }
 
   async #answerStream(call: IncomingCall, request: IncomingMessage, response: ServerResponse): Promise<void> {
-    // The handler gets a stream of its own: it may destroy that, and its error must still reach the caller.
+    // The handler gets its own stream. If it destroys that stream, its error can still reach the caller.
     const body = request.pipe(new PassThrough()).on('error', () => undefined);
     call.signal.addEventListener('abort', () => {
       if (!request.complete)
@@ -160,7 +159,7 @@ export class Answers {
       response.flushHeaders();
       await pipeline(answer, response);
     } finally {
-      // The call ends with its answer. What the handler has not read is dropped, so that the end of the connection is seen.
+      // The call ends with its answer. Discard the unread body, so that Node notices the end of the connection.
       request.unpipe(body).resume();
       body.destroy();
     }
@@ -191,7 +190,9 @@ export class Answers {
     send(response, status, encodeError(error));
   }
 
-  /** The caller reports the error to its user. A host with CLUSTER_API=off can refuse its engine many times a minute. */
+  /**
+   * Logs a failure at a low level, because the caller reports it to its user. A host with CLUSTER_API=off can reject calls to its engine many times a minute.
+   */
   #noteFailure(reason: unknown): AppError {
     const error = AppError.from(reason);
     this.#ctx.log.debug({ err: error }, 'a call of another host has failed');

@@ -24,7 +24,6 @@ import {
 } from './protocol.js';
 import type { Trust } from './trust.js';
 
-/** What a client needs. */
 export interface ClientDeps {
   /** This host. */
   readonly node: string;
@@ -176,7 +175,7 @@ export function unknownHost(node: string, { action }: Route<unknown>): AppError 
 
 /** Ends a call that exceeds a limit of its route. Returns the function that cancels the limits. */
 function limitTime(sent: ClientRequest, { timeoutMs, connectTimeoutMs }: Route<unknown>): () => void {
-  // Only a plugin that runs completes the handshake.
+  // The kernel accepts the TCP connection, but only a running plugin completes the TLS handshake.
   let isAccepted = false;
   const lateError = (seconds: string) =>
     isAccepted

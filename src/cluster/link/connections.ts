@@ -1,6 +1,5 @@
 /**
- * Ends the connections to and from hosts that are lost, or no longer trusted. The kernel would need 15 minutes for a connection on
- * which somebody still tries to send: a container whose output goes there would have to wait that long.
+ * Closes the connections to and from hosts that are lost, or no longer trusted. The kernel needs 15 minutes to give up a connection with unsent data, and a container that writes its output to it would block that long.
  */
 import type { Socket } from 'node:net';
 import type { Ctx } from '../../context.js';
@@ -26,7 +25,9 @@ export class Connections {
   readonly #checkMs: number;
   #isChecking = false;
 
-  /** @param isLost asks the host itself. Its heartbeat would not tell, because etcd can be on that host. Never rejects. */
+  /**
+   * @param isLost must call the host directly, and never reject. Heartbeats are no evidence, because etcd can run on the lost host
+   */
   constructor(ctx: Ctx, isLost: (node: string) => Promise<boolean>, checkMs: number) {
     this.#ctx = ctx;
     this.#isLost = isLost;

@@ -10,7 +10,6 @@ import { type IncomingCall, Routes } from './routes.js';
 import { listen } from './server.js';
 import type { Trust } from './trust.js';
 
-/** Who this host is, and how it recognizes others. */
 export interface HostLinkOptions {
   readonly node: string;
   /** How this host recognizes others; null if there can be none (CLUSTER=none). */
@@ -19,7 +18,7 @@ export interface HostLinkOptions {
   readonly address: Address | null;
   /** The time between two checks of the hosts that have open connections. */
   readonly checkMs?: number;
-  /** How long a request may take to arrive, unless it is the call of a route by a host. */
+  /** The time limit for receiving a request. It does not apply to calls from hosts of the cluster. */
   readonly requestTimeoutMs?: number;
 }
 
@@ -121,7 +120,9 @@ export class HostLink extends Routes implements Link {
   }
 }
 
-/** Gives a handler on this host the signal that a connection would give it: it aborts when the result closes, or if there is none. */
+/**
+ * Gives a local handler the same signal as a remote one: it aborts when the result closes, or if `open` fails.
+ */
 async function whileOpen<Result extends Readable>(
   open: (closed: AbortSignal) => Promise<Result>,
 ): Promise<Result> {

@@ -32,7 +32,6 @@ export interface LinkHost {
   readonly address: Address | null;
 }
 
-/** What both sides know about one kind of call. */
 export interface Route<Input> {
   /** Unique among all routes, and part of the URL. */
   readonly name: string;
@@ -42,7 +41,9 @@ export interface Route<Input> {
   readonly input: z.ZodType<Input>;
   /** How long a caller waits for another host to begin its answer. Without it, only the caller's signal limits that. */
   readonly timeoutMs?: number;
-  /** How long a caller waits for the TCP connection. The other host's kernel answers that, however busy its plugin is. */
+  /**
+   * How long a caller waits for the TCP connection. The other host's kernel accepts it even if the plugin is busy.
+   */
   readonly connectTimeoutMs?: number;
 }
 
@@ -51,7 +52,6 @@ export interface RequestRoute<Input, Output> extends Route<Input> {
   readonly output: z.ZodType<Output>;
 }
 
-/** What a handler gets. */
 export interface LinkCall<Input> {
   /** Node ID of the caller. */
   readonly from: string;
@@ -89,7 +89,7 @@ export interface PublicRoute {
   readonly maxBytes: number;
   /** `body` is undefined if it is not JSON. */
   answer(ctx: Ctx, body: unknown): Promise<object>;
-  /** Returns the key of each holder whose pass skips the wait for admission (pass.ts). */
+  /** Returns the keys of the passes that skip the waiting room, by holder (pass.ts). */
   passKeys(ctx: Ctx): Promise<ReadonlyMap<string, string>>;
 }
 
@@ -123,5 +123,4 @@ export interface LinkCalls {
   tunnel<Input>(ctx: Ctx, node: string, route: Route<Input>, input: Input): Promise<Duplex>;
 }
 
-/** The link, as higher layers use it. */
 export interface Link extends LinkRoutes, LinkCalls {}

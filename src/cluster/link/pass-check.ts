@@ -7,14 +7,13 @@ import { findPass, HOST_PASS, isMadeWith } from './pass.js';
 import type { Routes } from './routes.js';
 import type { Trust } from './trust.js';
 
-/** Where the keys of passes come from: those of hosts, and those of the callers of public routes. */
 export interface PassCheckDeps {
   readonly trust: Pick<Trust, 'passKey'>;
   readonly routes: Pick<Routes, 'passKeys'>;
 }
 
 const REMEMBERED_PASSES = 10_000;
-/** Anybody can name a token, so all who arrive within this time share one read of etcd. */
+/** Anybody can send a token ID, so all connections within this time share one read of etcd. */
 const TOGETHER_MS = 50;
 const READ_MS = 1000;
 

@@ -1,6 +1,5 @@
 /**
- * A pass lets a host, or the holder of a join token, skip the waiting room (lib/waiting-room.ts). It is in the first message of TLS,
- * as the name of a protocol that no server chooses, so the server can check it before the handshake, which costs a hundred times as much.
+ * A pass lets a host, or the holder of a join token, skip the waiting room (lib/waiting-room.ts). It travels in the TLS ClientHello, as an ALPN protocol name that no server selects, so the server can check it before the handshake, which costs a hundred times as much.
  * A pass grants nothing else: the certificate or the token is checked as always.
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
@@ -11,13 +10,13 @@ export const HOST_PASS = 'host';
 /** A pass, as the server finds it. */
 export interface LinkPass {
   readonly holder: string;
-  /** Anybody on the way can read a pass, so each is valid once. */
+  /** Anybody on the network path can read a pass, so each pass is valid only once. */
   readonly nonce: string;
   readonly proof: string;
 }
 
 const PASS = /openebs-pass\.(host|(?:host-)?[0-9a-f]{12})\.([0-9a-f]{24})\.([0-9a-f]{32})/;
-/** The protocols come before the key of the client, which is the only long part of its first message. */
+/** In the ClientHello, the ALPN list comes before the key share, which is the only long part. */
 const SEARCHED_BYTES = 2048;
 
 /** Returns the options that put a new pass into one TLS connection. */

@@ -12,7 +12,7 @@ export const ROUTE_PREFIX = '/v1/host/';
 export const FOR_NODE = 'openebs-node';
 /** Header with the node ID of the caller. */
 export const FROM_NODE = 'openebs-from';
-/** Header with the input of a stream or a tunnel, in Base64. That of a request is its body. */
+/** Header with the input of a stream or a tunnel, in Base64. A request has its input in the body. */
 export const INPUT = 'openebs-input';
 /** Limit for the input and the output of a request. */
 export const MAX_VALUE_BYTES = 2 ** 20;

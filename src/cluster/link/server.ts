@@ -11,7 +11,6 @@ import { createPassCheck } from './pass-check.js';
 import { ROUTE_PREFIX } from './protocol.js';
 import type { Trust } from './trust.js';
 
-/** What the server needs. */
 export interface ServerDeps extends AnswersDeps {
   readonly trust: Trust;
   /** How long an unauthenticated caller has to send its request after the head. */
@@ -47,7 +46,7 @@ export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps
 }
 
 function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: number): Server {
-  // Whoever uses a public route counts as unauthenticated, because only calls of routes are watched for a loss of trust (connections.ts).
+  // A caller of a public route counts as unauthenticated even if it is a host, because connections.ts does not watch such calls for a loss of trust.
   const isFromHost = (request: IncomingMessage) =>
     request.url?.startsWith(ROUTE_PREFIX) === true && answers.callerOf(request) !== null;
   const answerHost: RequestListener = (request, response) => void answers.answer(request, response);
@@ -86,7 +85,9 @@ function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: numbe
   return server;
 }
 
-/** Ends the connection unless its request is complete in time. The waiting room has no limit for a caller that was a host when it connected. */
+/**
+ * Closes the connection unless the request is complete in time. The waiting room sets no time limit for a caller that was a trusted host when it connected.
+ */
 function limitTime(request: IncomingMessage, ms: number): void {
   const { socket } = request;
   const timer = setTimeout(() => {

@@ -15,7 +15,7 @@ export interface Trust {
   clientTls(node: string): ConnectionOptions;
   /**
    * Returns the node ID of a caller, or null if it is not a host of the cluster now.
-   * @param claimed the node ID that the caller has named, which counts only if its certificate does not tell hosts apart
+   * @param claimed the node ID from the caller's header. It is used only if certificates do not identify single hosts
    */
   identify(socket: TLSSocket, claimed: string): string | null;
   /** Returns the key for the passes of this holder, if it is a host. It must cost little, because unauthenticated callers can name any holder. */

@@ -8,7 +8,6 @@ import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import { type SavedMembership, isLoopbackUrl } from './membership.js';
 
-/** What `EtcdConnection` needs. */
 export interface ConnectionDeps {
   readonly etcd: Pick<EtcdState, 'moveTo'>;
   readonly state: Pick<State, 'get'>;

@@ -71,7 +71,7 @@ export async function runMember(
   const { paths, roles } = options;
   const wanted = containerOf(options, identity);
   const { status: found, forgotten } = await roles.observe(ctx, ETCD_CONTAINER);
-  // If the engine reports a running container as exited, the plugin must recreate it, as one with an outdated image.
+  // Some engines report a running container as exited. The plugin then recreates it, as if its image were outdated.
   const status = found && forgotten === true ? { ...found, image: '' } : found;
   if (permission === 'must wait' && (await canWait(options, status, wanted))) return false;
   // It is safe to recreate an outdated container: volumes keep working while etcd restarts, which takes about a second, and
@@ -104,7 +104,7 @@ async function canWait(
   );
 }
 
-/** Where clients reach etcd. Its other addresses follow from these. */
+/** Returns the client URLs in a configuration. The other addresses of etcd are derived from them. */
 function addressesIn(configuration: string | null | undefined): string | undefined {
   return /"advertise-client-urls":"[^"]*"/.exec(configuration ?? '')?.[0];
 }
@@ -190,12 +190,12 @@ function configurationOf(
     'initial-cluster-token': token,
     'client-transport-security': security('server'),
     'peer-transport-security': security('peer'),
-    // In milliseconds. Each tick wakes etcd. This is the longest that it allows with its election timeout of a second.
+    // In milliseconds. Each tick wakes etcd, so this is the longest interval that etcd allows with an election timeout of 1 s.
     'heartbeat-interval': 200,
     'auto-compaction-mode': 'periodic',
     // Old revisions use up the quota. Nobody needs them: after a long interruption a watch lists all keys again.
     'auto-compaction-retention': '5m',
-    // In nanoseconds. The log has each write before it is acknowledged, so the database need not follow ten times a second.
+    // In nanoseconds. Each write is in the write-ahead log before etcd acknowledges it, so the database need not commit ten times a second.
     'backend-batch-interval': 1e9,
     // etcd keeps each write since its last snapshot in memory. This is the default of version 3.6; that of 3.5 is ten times as much.
     'snapshot-count': 10_000,

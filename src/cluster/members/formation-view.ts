@@ -24,7 +24,7 @@ export interface MemberReport {
   readonly healthy: boolean;
   /** Why an unhealthy member does not count as down yet; otherwise null. */
   readonly coming: Coming | null;
-  /** Why it cannot run, as its host reports; null if that knows no reason. */
+  /** Why the member cannot run, as its host reports; null if the host knows no reason. */
   readonly failure: MemberFailure | null;
   readonly unreachableSeconds: number | null;
   readonly dbBytes: number | null;
@@ -55,7 +55,9 @@ function failureOf({ host, id }: MemberView): MemberFailure | null {
   return host?.alive === true && host.member === id ? host.failure : null;
 }
 
-/** A member certainly is down if it has not answered for this long. Two observations are closer together. */
+/**
+ * A member counts as down if it has not answered for this long. That is longer than the interval between two observations.
+ */
 const SURE_MS = 2500;
 
 /** The first check may come before the member has started, so a single failed check does not mean that it is down. */

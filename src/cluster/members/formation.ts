@@ -1,6 +1,5 @@
 /**
- * Manages etcd on a host in a cluster. Every two seconds it reads the member list and applies it to this host, less often while
- * all is well. With the manager lock, it also changes the list, or repairs a full etcd: never both at once, because a member does not answer meanwhile.
+ * Manages etcd on a host in a cluster. It reads the member list and applies it to this host every two seconds, or less often while the cluster is healthy. With the manager lock, it also changes the list or repairs a full etcd. It never does both at once, because a member does not answer during a defragmentation.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -20,7 +19,6 @@ import { Observation, type ObservationDeps, type ObservedCluster } from './obser
 import { planMembers } from './plan.js';
 import { roleOf, reportOf, type FormationView } from './formation-view.js';
 
-/** What `Formation` needs. */
 export interface FormationParts extends ConnectionDeps, LocalMemberDeps, ObservationDeps {
   readonly state: State;
   readonly members: Members & EtcdMaintenance;
@@ -29,10 +27,12 @@ export interface FormationParts extends ConnectionDeps, LocalMemberDeps, Observa
 }
 
 const FAST_MS = 2000;
-/** After all has been well for this time, the slow interval applies. A change of the records, or a look at the status, ends that. */
+/**
+ * The slow interval applies after the cluster has been healthy for this long. A changed record or a status request ends it.
+ */
 const IDLE_AFTER_MS = 30_000;
 const SLOW_MS = 30_000;
-/** How long a look at the status waits for a new round. */
+/** How long a status request waits for a new round. */
 const REFRESH_MS = 1000;
 const ROUND_TIMEOUT_MS = 60_000;
 const SOON_MS = 100;
@@ -58,7 +58,7 @@ export class Formation {
   #problem: string | null = null;
   #rounds = 0;
   #searchedAt = -Infinity;
-  /** When something has last changed or was wrong, by the monotonic clock. */
+  /** The time of the last change or problem (monotonic clock). */
   #busyAt = performance.now();
   #roundEnded = Promise.withResolvers<undefined>();
   readonly #pause: InterruptiblePause;
@@ -143,7 +143,7 @@ export class Formation {
       role: roleOf(this.local, members),
       voters,
       members: members.map(reportOf),
-      // A full etcd cannot store what the manager does. So the database upkeep of this host reports its progress directly.
+      // A full etcd cannot store the manager's record, so show the progress of this host's database upkeep instead.
       doing: this.#databaseUpkeep.doing ?? (doing === '' ? null : doing),
       manager: node,
       problem: this.#problem,

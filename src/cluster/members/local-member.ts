@@ -29,7 +29,6 @@ import {
 import { urlOf, urlsOf } from './membership.js';
 import type { MemberContainer } from './member-container.js';
 
-/** What `LocalMember` needs. */
 export interface LocalMemberDeps {
   readonly node: string;
   readonly advertise: string;
@@ -108,7 +107,7 @@ export class LocalMember {
     const { clientUrl, peerUrl } = urlsOf(this.#deps.advertise, this.#deps.port);
     const found = members.find(({ id }) => id === mine.member);
     if (!found || found.peerUrls.includes(peerUrl)) return;
-    // The question to the member below is not enough: a busy one may not answer in time.
+    // Check the records first: the direct check below can miss a busy member that does not answer in time.
     const owner = await this.#findOtherOwner(ctx, found);
     if (owner) throw copiedDataError(this.#deps.paths, `host ${owner.hostname}`);
     // The member list may already contain the new client URL of this host. A member that answers there is this host's own, not
@@ -136,15 +135,14 @@ export class LocalMember {
   }
 
   /**
-   * A member that has started once has a name. This one ran on this host, and its data is gone, or the host has left the cluster and
-   * joined again. It must not start again: without its data it could vote twice, and acknowledged writes could be lost.
+   * Finds a member that ran on this host before, but whose data is gone, or whose host has left the cluster and joined again. A member that has started once has a name. It must not start again: without its data it could vote twice, and acknowledged writes could be lost.
    */
   async #findFormerMember(ctx: Ctx, { members }: MemberList, assigned?: string): Promise<Member | null> {
     const { node, state } = this.#deps;
     const peer = await state.get(ctx, keys.peer(node));
     const reported = peer && records.peer.decodeOrNull(peer)?.member;
     const former = members.find(({ id, name }) => name !== '' && (id === assigned || id === reported));
-    // This host may have reported the member of another one, while it had a copy of its data.
+    // This host may have reported another host's member as its own, while it had a copy of that member's data.
     return former && (await this.#findOtherOwner(ctx, former)) === null ? former : null;
   }
 

@@ -23,8 +23,7 @@ export interface ManagerLock {
 }
 
 /**
- * Creates this host's handle for the lock. The host that created this key, with a lease, changes the etcd members. Each write
- * checks that the key is still its own.
+ * Creates this host's handle for the lock. The lock is a key with a lease, and its creator is the manager. Each write checks that this host still owns the key.
  */
 export function createManagerLock(node: string, state: LockState): ManagerLock {
   const key = keys.manager;

@@ -10,12 +10,11 @@ import type { ObservedHost, Observation, ObservedCluster } from './observation.j
 import { type MemberStep, type PlanLimits, planMembers } from './plan.js';
 import type { ManagerLock } from './manager-lock.js';
 
-/** What the manager needs. */
 export interface ManagerDeps extends PlanLimits {
   readonly members: Members & EtcdMaintenance;
   readonly lock: ManagerLock;
   readonly observation: Observation;
-  /** Within this time, each host reads a new list of the members. */
+  /** Each host rereads the member list within this time. */
   readonly noticeMs: number;
 }
 
@@ -36,7 +35,7 @@ export async function manage(ctx: Ctx, deps: ManagerDeps, observed: ObservedClus
   ctx.log.info({ step: step.kind, why: step.why }, 'changing the etcd members');
   try {
     await carryOut(ctx, deps, step);
-    // Hosts learn of the new voter only from the former ones. Without these, they would search for etcd for 20 s.
+    // Hosts learn of a new voter only from the existing voters. If those were removed too early, the hosts would search for etcd for 20 s.
     if (
       step.kind === 'promote' &&
       observed.members.every(({ learner, host }) => learner || (host?.unwanted ?? true))

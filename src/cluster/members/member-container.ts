@@ -27,7 +27,6 @@ import {
   runMember,
 } from './etcd-container.js';
 
-/** What `MemberContainer` needs. */
 export interface MemberContainerDeps extends Omit<EtcdContainerOptions, 'advertise' | 'certificates'> {
   readonly membership: SavedMembership;
   readonly certificates: () => Certificates;
@@ -124,7 +123,7 @@ export class MemberContainer {
     if (running === this.#lastWorking || (status.crashes ?? 0) > 0) return;
     await this.#exclusive(ctx, async () => {
       const workedWith = await this.#setupOf(status);
-      // `ready` only means an open port, which etcd also has just before it crashes.
+      // `ready` only means that the port is open, which is also true just before etcd crashes.
       await members.status(ctx, urlOf(LOOPBACK, port));
       const identity = await readMemberIdentity(paths);
       if (identity && identity.workedWith !== workedWith)

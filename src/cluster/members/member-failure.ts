@@ -14,7 +14,6 @@ export interface MemberFailure {
 /** etcd allocates its log in files of this size. Source: SegmentSizeBytes in its package wal. */
 export const MIN_FREE_BYTES = 64 * 2 ** 20;
 
-/** Reads the free space of the disk with this directory. */
 export async function readFreeBytes(directory: string): Promise<number> {
   const space = await statfs(directory);
   return space.bavail * space.bsize;
@@ -26,8 +25,7 @@ const MAX_REASON_LENGTH = 200;
 const STOPS = 'etcd stops at each start';
 
 /**
- * Errors of the kernel, of Go and of etcd that say nothing about the data. Damaged data has too many different messages to list
- * them: etcd, its log and its database each panic at whatever they find.
+ * Errors of the kernel, of Go and of etcd that do not indicate damaged data. The opposite list would be too long: with damaged data, etcd, its log and its database panic with many different messages.
  */
 const HOST_FAULTS = new RegExp(
   [
@@ -84,7 +82,7 @@ export function findCrashLoop(
 function failureOf(reason: string, hasWorked: boolean): MemberFailure {
   const shown = reason.slice(0, MAX_REASON_LENGTH);
   if (HOST_FAULTS.test(reason)) return { cause: `${STOPS} (${shown})`, isDamaged: false };
-  // Its removal would let the other members restart with the same image (member-restart.ts).
+  // Do not report the member as damaged. If the manager removed it, the other members would restart with the same bad image (member-restart.ts).
   if (!hasWorked && !DATA_FAULTS.test(reason))
     return {
       cause: `${STOPS}, and has never worked with this version of the plugin and its settings (${shown})`,

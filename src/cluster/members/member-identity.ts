@@ -46,7 +46,6 @@ export function readMemberIdentity(paths: HostPaths): Promise<MemberIdentity | n
   return readJsonFile(paths.view(file), shape, damaged);
 }
 
-/** Stores the identity of this host's member. */
 export async function writeMemberIdentity(paths: HostPaths, identity: MemberIdentity): Promise<void> {
   await writeFileAtomic(paths.view(paths.etcdIncarnation), JSON.stringify(identity));
 }
@@ -94,7 +93,7 @@ export async function archiveMemberData(
 ): Promise<void> {
   const root = paths.view(paths.etcdData);
   const former = path.join(root, 'former');
-  // etcd can write to its directory. Through a link of that name, this function would delete other files of the host.
+  // etcd can write to its directory. If it replaced `former` with a symbolic link, this function would delete other files of the host.
   await removeUnlessDirectory(former);
   await mkdir(former, { recursive: true, mode: 0o700 });
   const [member, aside] = [path.join(root, 'member'), path.join(former, name)];

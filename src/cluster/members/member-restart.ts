@@ -21,7 +21,6 @@ export interface RestartView {
   readonly failed: boolean;
 }
 
-/** What `MemberRestart` needs. */
 export interface MemberRestartDeps {
   readonly lock: RestartLock;
   readonly members: Pick<Members, 'list'> & Pick<EtcdMaintenance, 'moveLeader'>;
@@ -80,7 +79,7 @@ export class MemberRestart {
     const busy = await lock.take(ctx, await hostname(ctx));
     if (busy !== null) return this.#wait(busy);
     for (;;) {
-      // Check again: until now another host could still start a change.
+      // Check again: until this host had the lock, another host could still start a change.
       const step = planRestart(await this.#observe(ctx), local.memberId, null);
       if (step.kind === 'wait') return this.#wait(step.why);
       if (step.kind === 'restart') break;

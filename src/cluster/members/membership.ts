@@ -59,7 +59,6 @@ export class SavedMembership {
   }
 }
 
-/** Stores the membership on disk. */
 export async function writeMembership(paths: HostPaths, membership: Membership): Promise<void> {
   await writeFileAtomic(paths.view(paths.membership), JSON.stringify(membership));
 }

@@ -7,7 +7,6 @@ import { records } from '../state/records.js';
 import { type Entry, readTogether, type State } from '../state/state.js';
 import type { MemberFailure } from './member-failure.js';
 
-/** What `Observation` needs. */
 export interface ObservationDeps {
   readonly state: Pick<State, 'get' | 'range' | 'readAll'>;
   readonly members: Members & EtcdMaintenance;
@@ -82,9 +81,13 @@ export interface ObservedHost {
 const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
 const PAUSE_MS = 60_000;
-/** While a member has a problem, the next observation comes within this time, unless etcd has no majority or this host is cut off or paused. */
+/**
+ * While a member has a problem, observations are at most this far apart. A longer gap means that etcd had no majority, or that this host was cut off or paused.
+ */
 const LONGEST_ROUND_MS = 15_000;
-/** What a longer gap counts for. Not 0, so that a very slow host still replaces a dead member. */
+/**
+ * A longer gap is counted as this much time. It is not 0, so that a very slow host still replaces a dead member.
+ */
 const GAP_MS = 2000;
 
 /** Observes members and hosts, and remembers between two observations when each state began. */
@@ -139,8 +142,7 @@ export class Observation {
   }
 
   /**
-   * Returns for how long this host has observed the members. A gap says nothing about a member, and the first check after an
-   * outage often fails even for a healthy one.
+   * Returns the total time for which this host has observed the members. It excludes most of a long gap: a gap says nothing about a member, and the first check after an outage often fails even for a healthy one.
    */
   #advanceClock(): number {
     const now = this.#deps.now();

@@ -31,7 +31,6 @@ export function memberNames(members: readonly MemberView[]): string {
   return members.map(memberName).join(', ');
 }
 
-/** How long the plan waits for a member. */
 export interface PlanLimits {
   /** A voter that is unreachable for this time counts as dead. */
   readonly graceMs: number;
@@ -68,7 +67,9 @@ export function planMembers(cluster: ObservedCluster, limits: PlanLimits): Membe
 /** The voters and the hosts without a member, sorted by what the plan can do with them. */
 interface Analysis {
   readonly voters: readonly MemberView[];
-  /** The voters that never return, and then those that are unreachable for longer than the grace time. */
+  /**
+   * First the voters that can never return, then those that have been unreachable for longer than the grace time.
+   */
   readonly dead: readonly MemberView[];
   /** All voters that do not answer now, including the dead ones. */
   readonly unhealthy: readonly MemberView[];

@@ -10,7 +10,7 @@ import type { NotificationKind } from './notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {
-  /** `test` must not look like a success to a service that waits for one. */
+  /** A `test` must not look like a success to a service that monitors successes. */
   readonly outcome: 'success' | 'failure' | 'test';
   readonly text: string;
   /** What else is wrong, one sentence for each. */
@@ -36,7 +36,7 @@ const MAX_BODY_BYTES = 4000;
 
 const services: Readonly<Record<NotificationKind, Service>> = {
   healthchecks: {
-    // One check stands for all volumes, so the success of one must not hide the failure of another.
+    // One check covers all volumes, so the success of one volume must not hide the failure of another.
     callFor(url, { outcome, text, otherProblems }) {
       const suffixes = { test: '/log', failure: '/fail', success: otherProblems.length > 0 ? '/fail' : '' };
       const target = new URL(url);

@@ -1,5 +1,4 @@
 /** The services that the plugin can call to report to its users. They differ in how they learn of a failure. */
 export const notificationKinds = ['healthchecks', 'ntfy'] as const;
 
-/** One of `notificationKinds`. */
 export type NotificationKind = (typeof notificationKinds)[number];

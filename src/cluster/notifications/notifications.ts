@@ -9,7 +9,6 @@ import type { Entry, State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { callService, type Notice, parseNotificationUrl } from './notification-call.js';
 
-/** Asks the plugin to call a URL. */
 export interface NotificationRequest {
   readonly kind: NotificationKind;
   readonly url: string;
@@ -19,7 +18,9 @@ export interface NotificationRequest {
 /** A notification without its secret. */
 export interface NotificationView {
   readonly kind: NotificationKind;
-  /** The host of its URL. Missing if a restore has found that the former cluster had one. */
+  /**
+   * The host name in the URL. Missing if a restore has recorded that the former cluster had a URL, and the user has not set it again.
+   */
   readonly server?: string;
   readonly isForFailuresOnly: boolean;
   /** When and why the last call has failed; missing if it has not. */
@@ -55,7 +56,9 @@ export class Notifications {
     await this.#state.transact(ctx, { if: [], then: [{ put: keys.notification(kind), value }] });
   }
 
-  /** Records that a former cluster had a URL of this kind, unless this one has one. Returns true if the URL is missing. */
+  /**
+   * Records that the former cluster had a notification of this kind, unless one exists already. Returns true if the user still has to set the URL.
+   */
   async noteFormer(ctx: Ctx, kind: NotificationKind): Promise<boolean> {
     const key = keys.notification(kind);
     const value = records.notification.encode({ schema: 1, kind, isForFailuresOnly: false });

@@ -8,7 +8,6 @@ import type { Formation } from '../members/formation.js';
 import type { OwnCluster } from '../own-cluster.js';
 import type { ClusterExtension } from '../extension.js';
 
-/** What the requests about the cluster need. */
 export interface RequestDeps {
   readonly own: OwnCluster;
   /** Manages the members of etcd; null on a host that no other host can join. */

@@ -14,7 +14,6 @@ import { decideTransition } from '../transition.js';
 import { forgetNode, listNames, rejectIfNodeInUse } from './nodes.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 
-/** The options of `cluster join`. */
 export interface JoinOptions {
   readonly token: string;
   /** IP address at which other hosts reach this one. Default: the local address of the connection to them. */
@@ -57,7 +56,9 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
   });
 }
 
-/** Creates and mounts stay paused until this process ends or the operation fails: the host would lose access to the volumes. */
+/**
+ * Keeps creates and mounts paused until this process ends or the operation fails. Otherwise the host could create or mount a volume to which it then loses access.
+ */
 async function whilePaused<T>(paused: Promise<() => void>, operation: () => Promise<T>): Promise<T> {
   const resume = await paused;
   try {
@@ -107,7 +108,9 @@ export async function leave(
   return whilePaused(tolerated, () => leaveNow(ctx, deps, options));
 }
 
-/** A host that neither stores nor uses a volume of a shared pool can still be in the middle of changing it. */
+/**
+ * Rejects while this host runs an operation. A host can be changing a volume in a shared pool without storing or using it.
+ */
 async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.unfinishedOperations);
   const running = records.operation
@@ -138,7 +141,7 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
   } catch (reason) {
     own.isLeaving = false;
     if (!force) {
-      // This host stays in the cluster, but its tasks there start again only in a new process.
+      // This host stays in the cluster, but only a new process restarts its cluster tasks.
       if (hasLeftEtcd) restart('this host could not leave its cluster, and stays in it');
       throw reason;
     }

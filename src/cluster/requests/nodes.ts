@@ -10,7 +10,6 @@ import type { ClusterExtension } from '../extension.js';
 
 const JOURNAL_MS = 20_000;
 
-/** A change of the settings of a node. */
 export interface NodeChange {
   /** The labels to change. The value null removes a label. */
   readonly labels?: Readonly<Record<string, string | null>> | undefined;
@@ -23,7 +22,6 @@ export interface NodeRequests {
   setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord>;
 }
 
-/** What the requests about a node work with. */
 export interface NodeRequestsDeps {
   /** This host. */
   readonly node: string;
@@ -58,7 +56,7 @@ export function createNodeRequests(
         );
       if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: true });
       await forgetNode(ctx, state, node, extensions);
-      // A host that is alive registers again, and goes on with its operations.
+      // A host that is alive registers again, and continues its operations.
       if (!alive) await operations.endAllOf(ctx, node);
     },
     async setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord> {
@@ -113,7 +111,9 @@ export async function forgetNode(
   });
 }
 
-/** Records of volumes only have the ID of their host. Without this, nobody could tell where the data of a lost volume is. */
+/**
+ * Keeps the name of a removed host. Volume records have only its node ID, so users could not tell otherwise where the data of a lost volume is.
+ */
 async function keepName(ctx: Ctx, state: State, node: string): Promise<Operation[]> {
   const [entry, stored, used] = await Promise.all([
     state.get(ctx, keys.node(node)),
@@ -183,7 +183,7 @@ export async function rejectIfNodeInUse(
   throw new AppError('in_use', `host ${host} is still needed: ${problems.join('. Also, ')}`);
 }
 
-/** What a volume loses with a node. */
+/** What a volume loses if the node is removed. */
 type Loss = 'the data' | 'the move' | 'nothing';
 
 /** A volume that has a replica on a node. */

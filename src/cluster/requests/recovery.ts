@@ -7,7 +7,6 @@ import { checkAdvertised } from '../members/membership.js';
 import { decideTransition } from '../transition.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 
-/** The options of `cluster recover` and `cluster state-backup restore`. */
 export interface RecoveryOptions {
   /** Path of a state backup on this host. Without it, the data of this host's etcd member is used. */
   readonly backup?: string | undefined;

@@ -62,7 +62,6 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
   };
 }
 
-/** The options of `cluster init`. */
 export interface InitOptions {
   /** IP address at which the other hosts reach this one. */
   readonly advertise: string;

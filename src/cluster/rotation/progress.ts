@@ -17,7 +17,7 @@ import { unchanged } from '../state/transaction.js';
 export interface RotationState {
   /** The rotation that is in progress, or null. */
   readonly rotation: RotationRecord | null;
-  /** The condition for a transaction that the rotation has not changed since. */
+  /** A comparison that holds while the rotation is unchanged. */
   readonly same: Comparison;
   /** The progress of each host, by node. */
   readonly hosts: ReadonlyMap<string, RotationProgressRecord>;
@@ -43,7 +43,9 @@ export async function readRotation(ctx: Ctx, state: Pick<State, 'range'>): Promi
   };
 }
 
-/** Reads the host records after the pending joins, which a host deletes only after its host record exists. So it misses none. */
+/**
+ * Lists the hosts that a rotation waits for. Reads the host records after the pending joins: a host deletes its pending join only after it has written its record, so this order misses no host.
+ */
 export async function participantsOf(
   ctx: Ctx,
   state: Pick<State, 'range'>,

@@ -19,17 +19,18 @@ import type { RotationProgress } from '../certificates/authority.js';
 import { readable } from '../readable.js';
 import { type RotationState, readRotation, participantsOf, nextStepOf } from './progress.js';
 
-/** What a host needs to take part in rotations. */
 export interface RotationDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
   /** Reads from disk which rotation this host takes part in; null if none. */
   readonly recall: () => Promise<RotationProgress | null>;
-  /** Takes the step on this host. False while the etcd member still waits for the lock to restart. Idempotent. */
+  /**
+   * Applies the step on this host. Returns false while the etcd member still waits for the restart lock. Idempotent.
+   */
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
 
-/** While there is no rotation, the pauses grow, because a watch announces the next one. */
+/** Without a rotation, the pauses grow: a watch reports the start of the next one. */
 const IDLE = { minMs: 5000, maxMs: 60_000 };
 const BUSY_MS = 500;
 const ROUND_TIMEOUT_MS = 180_000;

@@ -71,8 +71,7 @@ function compare(one: readonly number[], other: readonly number[]): number {
 }
 
 /**
- * The used share of the host's scarcest resource, with this workload; above 1 if more is promised than exists. The promised size of
- * volumes counts besides their data, so that a new volume counts immediately.
+ * Returns the used share of the host's scarcest resource, including this workload. It is above 1 if the host is overcommitted. It counts the provisioned size of volumes as well as their data, so that a new volume counts immediately.
  */
 function usedShare({ needs }: Workload, { pools, memory, processors }: CandidateHost): number {
   const { pool: name = '', bytes = 0 } = needs.disk ?? {};
@@ -182,7 +181,7 @@ export function findLackOfRoom({ needs: { disk }, node }: Workload, { pools }: C
   if (!disk) return null;
   const pool = Object.hasOwn(pools, disk.pool) ? pools[disk.pool] : undefined;
   if (!pool) return `has no pool ${disk.pool}`;
-  // A thin volume takes space only when data is written. So it may be larger than that if the user names the host.
+  // A thin volume takes space only when data is written. So it may exceed the available space if the user names the host.
   const availableBytes = Math.max(0, pool.freeBytes - reserveOf(pool));
   if ((node !== null && disk.atOnce !== true) || availableBytes >= disk.bytes) return null;
   return `has ${formatSize(availableBytes)} available in pool ${disk.pool}, but ${formatSize(disk.bytes)} is needed`;

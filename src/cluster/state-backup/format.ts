@@ -34,13 +34,11 @@ const head = z.object({
 export type StateBackupHead = z.infer<typeof head>;
 const line = z.tuple([z.string().min(1), z.string()]);
 
-/** The content of a state backup. */
 export interface StateBackup {
   readonly head: StateBackupHead;
   readonly entries: readonly StateBackupEntry[];
 }
 
-/** One record in a state backup. */
 export type StateBackupEntry = readonly [key: string, value: string];
 
 /** Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not need them. */

@@ -33,7 +33,6 @@ import type { Recovery } from '../transition.js';
 import { STATE_BACKUP_SUFFIX, readStateBackup, writeStateBackup } from './state-backups.js';
 import { type StateBackup, readRecords, withSecret, type StateBackupEntry } from './format.js';
 
-/** What a recovery needs. */
 export interface RecoverParts extends EtcdContainerOptions {
   readonly certificates: Certificates;
   readonly log: Log;

@@ -20,7 +20,6 @@ export interface StateBackupFile extends Pick<
   readonly bytes: number;
 }
 
-/** What `StateBackups` needs. */
 export interface StateBackupsDeps {
   readonly paths: HostPaths;
   /** Reads all records that a backup contains, as they were at one moment. */
@@ -50,7 +49,7 @@ export class StateBackups {
     const { keep, paths, read } = this.#deps;
     const made = await writeStateBackup(paths, await read(withDeadline(ctx, MAKE_TIMEOUT_MS)));
     const byAge = (await this.list()).toSorted((one, other) => ageOf(one) - ageOf(other));
-    // A host that has lost its state begins a new cluster, whose backups do not know the volumes of the former one.
+    // Keep the last backup of each former cluster: a host that has lost its state starts a new cluster, whose backups lack the former volumes.
     const expired = byAge
       .slice(keep)
       .filter((one) => byAge.find(({ cluster }) => cluster === one.cluster) !== one);

@@ -13,11 +13,11 @@ export interface Budget {
   race<T>(promise: Promise<T>, ms: number): Promise<T>;
   /** Waits before the next try. Returns early if the caller's signal aborts. */
   pause(ms: number): Promise<void>;
-  /** The error for the caller when the time is over; `last` is the error of the last try. */
+  /** Returns the error for the caller after the time limit. `last` is the error of the last try. */
   failure(doing: string, last?: AppError): AppError;
 }
 
-/** Starts the time that one call may take with all its retries. */
+/** Starts the timer for one call, including all its retries. */
 export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
   const endsAt = performance.now() + timeoutMs;
   const { signal } = ctx;
@@ -58,7 +58,9 @@ export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
   };
 }
 
-/** In the words of gRPC. The reason of the caller's signal could say that nothing was written, which nobody knows. */
+/**
+ * Uses gRPC's wording for a timeout. The reason of the caller's signal could claim that nothing was written, but that is unknown.
+ */
 function noAnswer(ms: number): Error {
   return new Error(`Deadline exceeded: no answer within ${String(Math.round(ms))} ms`);
 }

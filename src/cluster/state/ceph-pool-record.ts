@@ -23,12 +23,10 @@ export const cephPoolShape = z.object({
   namespace: z.union([z.literal(''), z.string().regex(cephName, nameRule)], nameRule),
 });
 
-/** The codec of the record. */
 export const cephPoolRecord = codec('Ceph pool', {
   ...cephPoolShape.shape,
   /** Volumes without the option `pool` go here. At most one record has it. */
   isDefault: z.boolean().optional(),
 });
 
-/** A pool in a Ceph. */
 export type CephPoolRecord = typeof cephPoolRecord extends Codec<infer Value> ? Value : never;

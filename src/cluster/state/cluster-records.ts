@@ -5,7 +5,6 @@ import { codec } from './codec.js';
 /** Allowed numbers of voting etcd members. */
 export const voterCounts = [1, 3, 5] as const;
 
-/** One of `voterCounts`. */
 export type VoterCount = (typeof voterCounts)[number];
 
 const etcdUrl = z.string().regex(/^https:\/\/(\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}$/);
@@ -16,11 +15,9 @@ const number64 = z.string().regex(/^[0-9]{1,20}$/);
  */
 export const rotationSteps = ['trust', 'issue', 'forget'] as const;
 
-/** One of `rotationSteps`. */
 export type RotationStep = (typeof rotationSteps)[number];
 const rotationStep = z.enum(rotationSteps);
 
-/** The codec of each of these kinds. */
 export const clusterRecords = {
   cluster: codec('cluster', {
     id: z.string(),
@@ -85,7 +82,9 @@ export const clusterRecords = {
     purge: z.boolean(),
     /** Hosts that take part. */
     nodes: z.array(z.string()),
-    /** While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's lease expires. */
+    /**
+     * While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's lease expires.
+     */
     decided: z.boolean(),
   }),
   finishedTeardown: codec('finished teardown', { node: z.string(), teardown: z.string() }),

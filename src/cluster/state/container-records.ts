@@ -2,22 +2,22 @@
 import { z } from 'zod';
 import { codec } from './codec.js';
 
-/** The ways in which several claims give one value (registrator/backends/common.ts). */
+/** The rules for merging several claims into one value (registrator/backends/common.ts). */
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
-  /** Its Compose project. Each container also has a note in which this is empty. */
+  /** The Compose project. Each container also has an entry in which this is empty. */
   project: z.string(),
-  /** With a project, that of its service. */
+  /** The name of the container, or that of its service if `project` is set. */
   name: z.string(),
   wasInProject: z.boolean(),
   node: z.string(),
-  /** Inside of the container. */
+  /** The host name inside the container. */
   hostname: z.string(),
   /** The directories and devices of its host that it used. */
   paths: z.array(z.string()),
   volumes: z.array(z.string()),
-  /** Its labels that chose the host. */
+  /** Its placement labels. */
   placement: z.string(),
   /** Milliseconds since 1970. */
   at: z.number(),
@@ -26,7 +26,6 @@ const formerContainer = z.object({
 /** A container that was stopped, renamed or removed. */
 export type FormerContainer = z.infer<typeof formerContainer>;
 
-/** The codec of each of these kinds. */
 export const containerRecords = {
   inventory: codec('inventory', {
     /** Revision of shared state before the host listed its containers. */

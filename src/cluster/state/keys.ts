@@ -1,11 +1,10 @@
 /** The keys of the core in shared state. Other files must take them from here. Each service has its own. */
 const root = '/openebs';
 
-/** The keys, and the prefixes of each kind of key. */
 export const keys = {
   root: `${root}/`,
   cluster: `${root}/cluster`,
-  /** State backups omit the keys below it, because their former values would do harm. */
+  /** State backups omit the keys below this prefix, because restoring their old values would do harm. */
   transient: `${root}/transient/`,
   /** How many members the plugin's own etcd must have. */
   formation: `${root}/formation`,
@@ -51,7 +50,9 @@ export const keys = {
   inventoryRequest: `${root}/inventory-request`,
   /** Lock with a lease: a host creates a container with this name through the Docker API of the cluster. */
   containerName: (name: string) => `${root}/container-names/${name}`,
-  /** On which hosts containers were that have been removed through the Docker API of the cluster. Many names share one key. */
+  /**
+   * The former hosts of containers that were removed through the Docker API of the cluster. Many names share one key.
+   */
   formerContainers: (number: number) => `${root}/former-containers/${String(number)}`,
   node: (node: string) => `${root}/nodes/${node}`,
   nodes: `${root}/nodes/`,
@@ -78,10 +79,12 @@ export const keys = {
   sharedVolume: (volumeId: string) => `${root}/shared-volumes/${volumeId}`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,
   attachments: `${root}/attachments/`,
-  /** Long work on volumes, until it has ended and cleaned up. */
+  /** An operation, until it has ended and cleaned up. */
   operation: (id: string) => `${root}/operations/unfinished/${id}`,
   unfinishedOperations: `${root}/operations/unfinished/`,
-  /** The same record afterwards. It has its own prefix, so that nobody reads all results to see what runs. */
+  /**
+   * The record of an operation that has ended. It has its own prefix, so that listing the running operations does not read all results.
+   */
   operationResult: (id: string) => `${root}/operations/results/${id}`,
   operationResults: `${root}/operations/results/`,
   operations: `${root}/operations/`,

@@ -4,7 +4,7 @@ import type { Lease } from './state.js';
 
 /**
  * Attempts to create a key with this lease, and returns the result. Revokes the lease if the result is null or the attempt
- * fails: if only the answer was lost, the key exists, and this process would keep it alive without knowing.
+ * fails: if only the answer was lost, the key exists, and this process would keep it alive without knowing that it holds it.
  */
 export async function revokeUnlessHeld<T>(
   ctx: Ctx,

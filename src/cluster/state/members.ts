@@ -5,7 +5,6 @@ import { AppError } from '../../errors.js';
 import { EtcdClient, type EtcdOptions, type Send } from './etcd/client.js';
 import { endOf } from './etcd/codec.js';
 
-/** The members of an etcd cluster, as one of them lists them. */
 export interface MemberList {
   /** ID of the cluster in etcd, decimal. */
   readonly clusterId: string;
@@ -13,7 +12,6 @@ export interface MemberList {
   readonly members: readonly Member[];
 }
 
-/** One member in the list of etcd. */
 export interface Member {
   /** Decimal, 1 to 2^64 - 1. */
   readonly id: string;

@@ -2,7 +2,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import type { OperationRecord } from './records.js';
 
-/** What the one who asks for an operation decides. */
+/** The fields that the requester of an operation chooses. */
 export type NewOperation = Pick<
   OperationRecord,
   'kind' | 'subject' | 'volumes' | 'node' | 'parameters' | 'parent'
@@ -12,8 +12,7 @@ export type NewOperation = Pick<
 export type Parent = NonNullable<OperationRecord['parent']>;
 
 /**
- * The ID of a child follows from its parent and its name. So a parent finds a child without having saved
- * anything, and cannot begin it twice. It is longer than the random IDs, so it never equals one of them.
+ * Derives the ID of a child from its parent and its name. So a parent finds its child without saved state, and cannot start it twice. The ID is longer than the random IDs, so it never equals one of them.
  */
 export function childId({ id, child }: Parent): string {
   return hash('sha256', `${id}/${child}`).slice(0, 12);

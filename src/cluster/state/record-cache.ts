@@ -33,7 +33,6 @@ export type ChangeListener = (keys: readonly string[], former: ReadonlyMap<strin
 const SAVE_DELAY_MS = 200;
 const SAVE_AGAIN_MS = 5000;
 
-/** Which keys the cache follows, and in which file it keeps them. */
 export interface RecordCacheOptions {
   readonly state: State;
   readonly prefixes: readonly string[];
@@ -128,8 +127,7 @@ export class RecordCache {
   }
 
   /**
-   * Remembers the result of our own transaction, and saves it to disk. Never rejects: retries a failed save later. It stops waiting for
-   * a disk that hangs, because such a host must still give its projects away.
+   * Applies the result of our own transaction, and saves it to disk. Never rejects: retries a failed save later. The wait for the disk is limited, because a host whose disk hangs must still hand its projects over to other hosts.
    */
   async record(revision: number, changes: readonly RecordedChange[]): Promise<void> {
     for (const change of changes) {
@@ -199,7 +197,9 @@ export class RecordCache {
     for (const listener of this.#listeners) listener(changed, former);
   }
 
-  /** For a result that may be newer than the last event of the watch. Ignores one that is older, except after `assume`. */
+  /**
+   * Applies a result that may be newer than the last event of the watch. Ignores an older result, except after `assume`.
+   */
   #advance(key: string, revision: number, entry: Entry | null): boolean {
     const prefix = this.#options.prefixes.find((one) => key.startsWith(one)) ?? '';
     const isOlder = revision <= Math.max(this.#reported.get(prefix) ?? 0, this.#ahead.get(key) ?? 0);
@@ -275,7 +275,6 @@ const entryShape = z.object({
 });
 const fileShape = z.object({ checksum: z.string(), complete: z.boolean(), entries: z.array(entryShape) });
 
-/** The content of the cache's file. */
 export type StoredCache = Omit<z.infer<typeof fileShape>, 'checksum'>;
 
 function checksum({ complete, entries }: StoredCache): string {
@@ -298,7 +297,6 @@ async function readStored(file: string): Promise<StoredCache> {
   throw new SyntaxError('its checksum is wrong');
 }
 
-/** The content that a cache starts with. */
 export interface LoadedCache extends CacheStart {
   readonly stored: StoredCache | null;
 }

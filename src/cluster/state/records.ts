@@ -80,26 +80,28 @@ export type LinkRecord = z.infer<typeof link>;
 const replica = z.looseObject({
   /** The host with the pool; null for a pool that all hosts share. */
   node: z.string().nullable(),
-  /** Only in a shared pool: the host that runs the storing plan. It is the last one that has asked for a change of the data. */
+  /**
+   * Only in a shared pool: the host that runs the storing plan. It is the last host that has requested a change of the data.
+   */
   controller: z.string().optional(),
   pool,
   /** The size that the data has now. */
   sizeBytes: recordedOptions.sizeBytes,
-  /** The size for which its file system was made. Only set from a growth of the data until the file system has grown too. */
+  /**
+   * The current size of the file system. It is set only after the data has grown, until the file system has grown too.
+   */
   fileSystemBytes: recordedOptions.sizeBytes.optional(),
   /**
-   * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, a move may not have
-   * put it in its place yet, or its host has begun to delete it.
+   * Missing data is an error only in the state `ready`. In the other states the data may not exist yet (`creating`), still be in the trash (`restoring`), not be in its final place (`cutover`), or already be deleted (`deleting`).
    */
   state: z.enum(['creating', 'restoring', 'cutover', 'ready', 'deleting']),
   /** Each deliberate change of the data's size or place adds one. */
   generation: z.int().positive(),
 });
 
-/** One replica in the record of a volume. */
 export type ReplicaRecord = z.infer<typeof replica>;
 
-/** An operation has the volume for itself: no other one can begin, and nobody can remove the volume. */
+/** An operation has locked the volume: no other operation can start on it, and nobody can remove it. */
 const reservation = z.looseObject({
   /** ID and kind of the operation, and the node that runs it. */
   operation: id,
@@ -132,11 +134,13 @@ export type PopulatingMark = z.infer<typeof populating>;
 const deletion = z.object({
   /** RFC 3339, by the clock of the host with the data. */
   deletedAt: z.string(),
-  /** RFC 3339, if its plugin keeps running. Only for showing: that host decides (volumes/trash/expiry.ts). */
+  /**
+   * RFC 3339. An estimate for display, valid if the plugin keeps running. The host with the data decides (volumes/trash/expiry.ts).
+   */
   expiresAt: z.string(),
-  /** What its pool gets back when it is purged. */
+  /** The space that a purge frees in the pool. */
   allocatedBytes: bytes,
-  /** Its host deletes the data now, so it cannot be restored any more. */
+  /** Its host is deleting the data, so the volume can no longer be restored. */
   isPurging: z.boolean(),
   /** Why its host has begun the purge. Missing if a user has asked for it. */
   cause: z.object({ why: z.string(), isEarly: z.boolean() }).optional(),
@@ -155,7 +159,6 @@ export const earlyDeletionShape = z.object({
   why: z.string(),
 });
 
-/** See `earlyDeletionShape`. */
 export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
 
 /** The part of a volume's record that is about its time in the trash. */
@@ -173,7 +176,7 @@ const volumeShape = {
   wantedBytes,
   /** The data has grown at least once, so the volume was created with a smaller size. */
   hasGrown: z.boolean().optional(),
-  /** Why the last growth was given up, or why the file system cannot grow now. */
+  /** Why the last growth failed, or why the file system cannot grow now. */
   growthFailure: z.string().optional(),
   /** The host that uses the volume cannot grow its file system while it is mounted. */
   growsAtNextMount: z.boolean().optional(),
@@ -183,9 +186,9 @@ const volumeShape = {
   replicas: z.tuple([replica], replica).readonly(),
   /** The sector size of its device. */
   sectorBytes: z.literal(sectorSizes).default(512),
-  /** Which of these the user gave. */
+  /** The directory options that the user has set explicitly. */
   given: z.array(z.enum(directoryOptions)).readonly().optional(),
-  /** The former name of the RBD image with which the volume, or the origin of this clone, has begun. */
+  /** The original name of the RBD image from which the volume, or the origin of this clone, was imported. */
   importedImage: z.string().optional(),
   /** creating: the target does not run yet. removing: cannot be canceled. */
   status: z.enum(['creating', 'ready', 'removing']),
@@ -206,8 +209,7 @@ const volumeShape = {
   /** Epoch of the newest attachment. Each new attachment adds one. */
   epoch: z.int().nonnegative(),
   /**
-   * The newest attachment, also after its release. Unlike the epoch, `number` grows even if a host attaches with its last account
-   * again. No other host has attached the volume after number `after`, or since the time `since` (RFC 3339, by that host's clock).
+   * The newest attachment, kept after its release. Unlike the epoch, `number` grows even if a host attaches again with its previous account. No other host has attached the volume after number `after`, or after the time `since` (RFC 3339, by that host's clock).
    */
   lastUse: z
     .object({
@@ -221,7 +223,9 @@ const volumeShape = {
   needsFence: z.boolean().optional(),
   /** RFC 3339. */
   createdAt: z.string(),
-  /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */
+  /**
+   * Why the volume's host cannot create or restore it. The host that waits for the volume reports this. Unset once the replica is ready.
+   */
   failure: z.string().optional(),
 };
 
@@ -245,7 +249,9 @@ export const records = {
      * file, so that containers cannot write more than the pool can store (dataplane/file-systems/balloon.ts).
      */
     balloonBytes: z.int().nonnegative().optional(),
-    /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */
+    /**
+     * The container is stopped, because no other host needs it (VSM_IDLE). For display only: the target's host does not read it.
+     */
     isAsleep: z.boolean().optional(),
     /** Its container still has the volume's former name in its label. */
     isRenamed: z.boolean().optional(),
@@ -270,8 +276,7 @@ export const records = {
     attachedAt: z.string(),
   }),
   /**
-   * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed the volume's device,
-   * and with `incompleteIn` also the volume's files, with `isLost` its target.
+   * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed the volume's device. With `incompleteIn` the node also removes the volume's files, and with `isLost` its target.
    */
   eviction: codec('eviction', {
     volume: z.string(),
@@ -287,7 +292,7 @@ export const records = {
     id,
     /** Name of its `OperationKind`. */
     kind: z.string(),
-    /** What users call its object: the name of a volume or of a project. It is only shown. */
+    /** The name of the volume or project that the operation works on. For display only. */
     subject: z.string(),
     /** Set for a child: the operation that has begun it. */
     parent: z
@@ -302,20 +307,22 @@ export const records = {
     volumes: z.array(z.object({ name: z.string(), id })).readonly(),
     /** The host that runs it now. */
     node: z.string(),
-    /** The kind says what they are. */
+    /** Their format depends on the kind. */
     parameters: z.unknown(),
-    /** What its steps have saved last. It stays after the end, as the result. */
+    /** The last state that its steps have saved. After the end, it is the result. */
     checkpoint: z.unknown().optional(),
     state: z.enum(['running', 'succeeded', 'failed', 'canceled']),
     /** Name of the step that runs, or has run last; empty before the first one. */
     step: z.string(),
     /** How often that step has begun, also in earlier processes. */
     attempts: z.int().nonnegative(),
-    /** False from the first step on that cannot be undone. */
+    /** False once a step has started that cannot be undone. */
     canCancel: z.boolean(),
-    /** How it will end. Set when no more step may run, while it cleans up and frees its volumes. */
+    /**
+     * The final state. It is set after the last step, while the operation cleans up and releases its volumes.
+     */
     ending: z.enum(['succeeded', 'failed', 'canceled']).nullable(),
-    /** Of the current step, in bytes; null if the step reports none. */
+    /** The progress of the current step, in bytes; null if the step reports none. */
     progress: z.object({ doneBytes: bytes, totalBytes: bytes, activity: z.string().optional() }).nullable(),
     /** Why it has failed, or why its step is being retried; empty: no error. */
     error: z.string(),
@@ -353,7 +360,7 @@ export const records = {
         /** Those of `volumes` whose data is missing. */
         lost: z.array(z.string()).readonly().optional(),
         containers: z.array(containerProblem).readonly().optional(),
-        /** How the disk of its state, or that of Docker's data, fails. */
+        /** Describes a failure of the disk with the plugin's state or with Docker's data. */
         disk: z.string().optional(),
       })
       .optional(),
@@ -366,7 +373,9 @@ export const records = {
     since: z.string(),
     /** Changes when the host restarts. */
     boot: z.string(),
-    /** Revision of the first heartbeat since the host's start; missing in that one. */
+    /**
+     * The revision of the first heartbeat since the host started. The first heartbeat itself lacks this field.
+     */
     first: z.int().positive().optional(),
     addresses: z.array(z.string()),
     /** The plugin has stopped while containers use volumes, so the heartbeat stays for longer. */
@@ -385,7 +394,9 @@ export const records = {
   earlyDeletion: codec('earlyDeletion', earlyDeletionShape.shape),
   notification: codec('notification', {
     kind: z.enum(notificationKinds),
-    /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). Missing after a restore. */
+    /**
+     * A secret, because anybody who knows the URL can report a success. The field's name hides it in all listings (admin/redact.ts). Missing after a restore.
+     */
     secretUrl: z.url().optional(),
     isForFailuresOnly: z.boolean(),
     /** Missing once a call has succeeded again. */

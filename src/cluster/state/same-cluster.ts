@@ -29,7 +29,6 @@ import type {
   WatchListener,
 } from './state.js';
 
-/** What is needed to tell whether shared state still belongs to the same cluster. */
 export interface SameClusterOptions {
   /** This host's copy of shared state; null until it is loaded. */
   readonly cache: () => Pick<RecordCache, 'get' | 'list' | 'forget'> | null;

@@ -64,7 +64,9 @@ export async function readTogether(
   return Promise.all(selections.map(read));
 }
 
-/** Returns a pause that each change below these prefixes ends, so that a loop need not poll. Watches until ctx.signal aborts. */
+/**
+ * Returns a sleep function that wakes early at any change below these prefixes, so that a loop need not poll. Watches until ctx.signal aborts.
+ */
 export function pauseUntilChange(
   { signal }: Ctx,
   state: Pick<State, 'watch'>,
@@ -82,7 +84,6 @@ export function pauseUntilChange(
   return pause;
 }
 
-/** A key with its value and its revisions. */
 export interface Entry {
   readonly key: string;
   readonly value: string;
@@ -163,7 +164,6 @@ export function changesOf(event: WatchEvent): { readonly name: string; readonly 
 /** Receives the events of a watch. It must not throw. */
 export type WatchListener = (event: WatchEvent) => void;
 
-/** A running watch. */
 export interface Watch {
   close(): void;
 }
@@ -183,7 +183,9 @@ export interface Lease {
   revoke(ctx: Ctx): Promise<void>;
 }
 
-/** The user of the store has no permission for a key. Other keys may still work, unlike with other errors that are `unavailable`. */
+/**
+ * The etcd user has no permission for a key. Unlike after other `unavailable` errors, other keys may still work.
+ */
 export class AccessDeniedError extends EtcdError {
   constructor(message: string, options?: { cause?: unknown }) {
     super('unavailable', message, options);

@@ -7,7 +7,6 @@ import type { PeerRecord } from '../state/records.js';
 import { type Certificates, isHost } from '../certificates/certificates.js';
 import { linkAddressOf } from '../members/peers.js';
 
-/** What this kind of trust is based on. */
 export interface AuthorityTrustDeps {
   /** This host. */
   readonly node: string;
@@ -21,7 +20,9 @@ export interface AuthorityTrustDeps {
 export class AuthorityTrust implements Trust {
   readonly #deps: AuthorityTrustDeps;
   readonly #serverTls = new WeakMap<Certificates, SecureContextOptions>();
-  /** The certificates with which each caller was last verified. To verify a signature at each question would cost too much. */
+  /**
+   * The certificates with which each caller was last verified. Verifying the signature at each call would cost too much.
+   */
   readonly #verified = new WeakMap<TLSSocket, Certificates>();
 
   constructor(deps: AuthorityTrustDeps) {
@@ -58,7 +59,9 @@ export class AuthorityTrust implements Trust {
     };
   }
 
-  /** Believes the claim: each host has the key of the authority, so it could also issue a certificate with any node ID. */
+  /**
+   * Accepts the claimed node ID without proof: each host has the key of the authority, so it could issue a certificate for any node ID anyway.
+   */
   identify(socket: TLSSocket, claimed: string): string | null {
     const certificates = this.#deps.certificates();
     if (this.#verified.get(socket) !== certificates && !isHost(socket, certificates)) return null;

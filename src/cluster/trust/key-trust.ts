@@ -1,7 +1,7 @@
 /**
  * Trust among hosts that share the user's etcd, where there is no certificate authority of ours. Each process of the plugin creates a
  * key, keeps it in memory, and publishes the certificate in the record of its node. A host is whoever has the key for a certificate in
- * such a record. So to write to that etcd is to be a host, and to read it gives nothing (docs/security.md).
+ * such a record. So write access to that etcd is enough to become a host, but read access is not (docs/security.md).
  */
 import { createPrivateKey, diffieHellman, hash, type KeyObject, X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, SecureContextOptions, TLSSocket } from 'node:tls';
@@ -20,7 +20,6 @@ export interface HostKey {
   readonly certificate: string;
 }
 
-/** What this kind of trust is based on. */
 export interface KeyTrustDeps {
   /** This host. */
   readonly node: string;
@@ -28,7 +27,7 @@ export interface KeyTrustDeps {
   readonly cache: Pick<RecordCache, 'list' | 'onChange'>;
 }
 
-/** What follows from the certificate of another host. */
+/** The values that are derived from the certificate of another host. */
 interface Credentials {
   readonly certificate: string;
   readonly fingerprint: string;
@@ -53,7 +52,9 @@ export class KeyTrust implements Trust {
   readonly #key: KeyObject;
   readonly #fingerprint: string;
   readonly #serverTls: SecureContextOptions;
-  /** The hosts by node ID. They are read when the link needs them, and not each time that a host reports its free space. */
+  /**
+   * The hosts by node ID. They are decoded when the link needs them, not each time that a host reports its free space.
+   */
   #known: ReadonlyMap<string, KnownHost> = new Map();
   #isStale = true;
 

@@ -120,7 +120,6 @@ export function parseMkfsOptions(fs: FileSystem, text: string): string[] {
 /** The sector sizes of the devices of volumes. */
 export const sectorSizes = [512, 4096] as const;
 
-/** One of `sectorSizes`. */
 export type SectorBytes = (typeof sectorSizes)[number];
 
 /**

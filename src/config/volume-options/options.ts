@@ -1,7 +1,7 @@
 /**
  * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. The size and a few others can change later.
  *
- * To add an option, add an entry to `volumeOptions`. From it follow the check of the value, the field of the volume's record
+ * To add an option, add an entry to `volumeOptions`. That entry defines the validation of the value, the field of the volume's record
  * (cluster/state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
  * docs/volumes.md. The functions get the options of services as a parameter. Their values are further fields of the same objects.
  */
@@ -176,7 +176,6 @@ export type OptionDefaults = Pick<VolumeOptions, 'sizeBytes' | 'fs' | 'pool'>;
  */
 export const directoryOptions = ['uid', 'gid', 'mode'] as const;
 
-/** One of `directoryOptions`. */
 export type DirectoryOption = (typeof directoryOptions)[number];
 
 /** The options with which a volume is created. */
@@ -444,6 +443,6 @@ export function formatOptions(spec: VolumeSpec, ofServices: ServiceOptions): Rec
     const isDefault = !given.has(field) && isDeepStrictEqual(value, option.fallback);
     return isDefault ? [] : [[option.name, textOf(option, value)] as const];
   });
-  // `parseSize` does not read the word that follows an odd size.
+  // `formatSize` appends "bytes" to an odd size, which `parseSize` does not accept.
   return Object.fromEntries(texts.map(([name, text]) => [name, text.replace(/^(\d+) bytes$/, '$1')]));
 }

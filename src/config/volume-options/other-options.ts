@@ -1,4 +1,4 @@
-/** The options of a create that are no part of the volume. */
+/** The options of `docker volume create` that are not stored with the volume. */
 import { strategies } from '../../lib/placement.js';
 
 /** How `-o help`, messages and docs/volumes.md describe an option. */

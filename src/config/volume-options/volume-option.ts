@@ -5,9 +5,13 @@ import type { Description } from './other-options.js';
 
 /** The entry's key is the name of the field in the volume's record. */
 export interface VolumeOption<T> extends Description {
-  /** The allowed values, of users and in records. A field becomes a part of paths and of arguments for root's programs. */
+  /**
+   * The schema of the value, for user input and for records. Keep it strict: values end up in paths, and in arguments of programs that run as root.
+   */
   readonly record: z.ZodType<T>;
-  /** Also the value of volumes that are older than the option. Null: a setting of the plugin (OptionDefaults). */
+  /**
+   * The default. It also applies to volumes that are older than the option. Null: a setting of the plugin gives the default (OptionDefaults).
+   */
   readonly fallback: NoInfer<T> | null;
   /** Converts the user's text to a value; null if it has another form. Missing: the value is the text. */
   read?(text: string, fs: FileSystem): unknown;

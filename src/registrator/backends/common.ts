@@ -12,7 +12,7 @@ export interface WantedValue {
   readonly overwrite: boolean;
   /** Policy and object that gave the value. */
   readonly source: string;
-  /** For a value that has another key to fall back on: gets whether another host has this key. */
+  /** Set for a value that has a fallback key. It is called with whether another host has claimed this key. */
   readonly onTaken?: (isTaken: boolean) => void;
 }
 

@@ -41,7 +41,9 @@ export interface EtcdOptions {
   readonly auth?: {
     readonly username: string;
     readonly password: string;
-    /** Reads the password before each login, because users change it. If that fails, `password` counts. */
+    /**
+     * Reads the password before each login, because users can change it. If that fails, the client uses `password`.
+     */
     readonly reread?: () => Promise<string | undefined>;
   };
 }

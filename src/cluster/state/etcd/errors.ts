@@ -30,7 +30,7 @@ interface Rule {
   readonly outcome?: CallOutcome;
   /** Default: `unavailable`. */
   readonly code?: ErrorCode;
-  /** Comes after "etcd at <endpoints>". CAUSE and USER stand for the text of the error, and for the name of the user. */
+  /** Comes after "etcd at <endpoints>". CAUSE is replaced with the text of the error, and USER with the user name. */
   readonly say: string;
 }
 

@@ -11,7 +11,6 @@ import { checkTransaction, holds, operationKey, mayBeSentTwice } from '../transa
 import { createBackoff } from '../../../lib/retry.js';
 import type { Budget } from '../budget.js';
 
-/** The connection and the time limits of shared state in etcd. */
 export interface EtcdStateOptions extends EtcdOptions {
   readonly log: Log;
   /** Time limit for one call, including retries and read-backs. The caller's signal can only shorten it. */
@@ -151,17 +150,18 @@ export async function transact(
   const backoff = createBackoff({ minMs: 20, maxMs: 500 });
   const doing = describe(transaction);
   let last: AppError | undefined;
-  /** An earlier copy may still be carried out. */
+  /** `mayBeSaved` is true while etcd may still commit an earlier attempt. */
   const earlierAttempt = { mayBeSaved: false };
   const failure = (error: AppError) => (earlierAttempt.mayBeSaved ? unknownOutcome(error) : error);
-  /** For an unclear answer. Returns undefined if the transaction can be sent again. */
+  /**
+   * Call it if the outcome of an attempt is unknown. Returns undefined if the transaction can be sent again.
+   */
   const resolveOutcome = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
     // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its own.
     if (budget.spent()) throw unknownOutcome(error);
     const result = await lookUp(client, budget, transaction);
     if (result) return result;
-    // etcd has answered this copy, so it can no longer take effect. An earlier copy still can, so `failure` checks whether
-    // there is one.
+    // etcd has answered this attempt, so it can no longer take effect. An earlier attempt still can, which `failure` checks.
     if (isFull) throw failure(error);
     if (!mayBeSentTwice(transaction))
       throw withUnknownOutcome(error, 'etcd has not saved this write yet, but can still save it');
@@ -172,7 +172,7 @@ export async function transact(
     const tried = await send(client, budget, transaction).catch((reason: unknown) => client.failed(reason));
     if ('ok' in tried) {
       if (tried.ok || !earlierAttempt.mayBeSaved) return tried;
-      // If it was carried out meanwhile, the comparisons of this copy fail.
+      // If etcd has committed an earlier attempt meanwhile, the comparisons of this attempt fail.
       return (await lookUp(client, budget, transaction)) ?? tried;
     }
     const { outcome: verdict, error } = tried;
@@ -194,7 +194,7 @@ async function send(client: EtcdClient, budget: Budget, transaction: Transaction
   return { ok: true, revision: Number(answer.header.revision) };
 }
 
-/** Finds out what has become of a transaction. Undefined: it was not carried out yet, but still can be. */
+/** Finds out whether etcd has committed a transaction. Undefined: not yet, but it still may. */
 async function lookUp(
   client: EtcdClient,
   budget: Budget,

@@ -45,7 +45,7 @@ export async function grantLease(
 
 interface Granted {
   readonly ttlMs: number;
-  /** By performance.now(). */
+  /** The lease is certainly valid until this time, by performance.now(). */
   readonly trustedUntil: number;
 }
 

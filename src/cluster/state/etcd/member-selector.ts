@@ -26,11 +26,11 @@ interface MemberHealth {
   state: 'serves' | 'refuses' | 'silent';
   /** When the first unanswered call was sent, in milliseconds; undefined: all calls are answered. */
   waitingSince: number | undefined;
-  /** The number of its last answer; 0: none. */
+  /** The sequence number of its last answer; 0: none. */
   lastAnswer: number;
-  /** The number of the last call to it; 0: none. */
+  /** The sequence number of the last call to it; 0: none. */
   lastCall: number;
-  /** The number of the last closing of its connections; 0: none. */
+  /** The sequence number at which its connections were last closed; 0: never. */
   lastClose: number;
   /** Open streams to this member. */
   streams: readonly Stream[];

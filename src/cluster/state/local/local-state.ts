@@ -13,7 +13,6 @@ import type { Entry, State } from '../state.js';
 import { type DatabaseLocation, SqliteState } from './sqlite-state.js';
 import { Tables } from './tables.js';
 
-/** Where the database of a single host is. */
 export interface LocalStateOptions {
   /** A directory for this state alone, mode 0700, as this process sees it. */
   readonly directory: string;
@@ -22,7 +21,7 @@ export interface LocalStateOptions {
 }
 
 const FILE = 'state';
-/** To be increased with the first change of the tables that this version could not read. */
+/** Increase it with the first change of the tables that this version cannot read. */
 const VERSION = 1;
 
 /**
@@ -67,7 +66,7 @@ class StateFile implements DatabaseLocation {
     accessSync(path.dirname(this.#file), constants.W_OK);
     const database = new DatabaseSync(this.#file);
     try {
-      // The lock first: SQLite then needs no memory that it shares with other processes.
+      // Set the locking mode first: SQLite then needs no shared memory.
       database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
       this.#check(database);
       this.#opened = statSync(this.#file);

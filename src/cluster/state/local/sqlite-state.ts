@@ -39,7 +39,9 @@ export interface DatabaseLocation {
   explain(reason: unknown): AppError;
 }
 
-/** Writes to the tables, and returns what to do when that is saved. An AppError must be thrown before the first write. */
+/**
+ * Writes to the tables, and returns a function that runs after the commit. It may throw an AppError only before its first write.
+ */
 type Work<T> = (tables: Tables) => () => T;
 
 interface Call {
@@ -236,7 +238,7 @@ export class SqliteState implements State {
       const reject = () => {
         this.#endLater(id, RETRY_MS);
       };
-      // At once, not with the waiting calls: one of them may take the lease over.
+      // Save immediately, not with the queued calls: one of them may take the lease over.
       this.#save([{ work: (tables) => this.#end(tables, id), reject }]);
     };
     setTimeout(end, ms).unref();

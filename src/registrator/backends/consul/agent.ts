@@ -18,7 +18,6 @@ export interface Credentials {
   readonly tls?: Partial<Readonly<Record<'ca' | 'certificate' | 'key', Buffer | undefined>>> | undefined;
 }
 
-/** Where the Consul agent is, and how to call it. */
 export interface AgentOptions extends Credentials {
   /** `http://host:8500`, `https://host:8501` or `unix:///path`. */
   readonly address: string;
@@ -26,7 +25,7 @@ export interface AgentOptions extends Credentials {
   readonly reread?: () => Promise<Credentials>;
 }
 
-/** The most calls to the agent that run at the same time. */
+/** The maximum number of concurrent calls to the agent. */
 export const SIDE_BY_SIDE = 8;
 const CALL_MS = 5_000;
 const MAX_ANSWER_BYTES = 256 * 2 ** 20;

@@ -21,7 +21,6 @@ import {
   planService,
 } from './registration.js';
 
-/** What the backend for Consul needs. */
 export interface ConsulBackendOptions extends StoreBackendOptions {
   readonly agent: Pick<ConsulAgent, 'services' | 'register' | 'deregister' | 'close' | 'tokenDigest'>;
   /** Identifies this registrator. Unique among all programs that use the agent, and the same after a restart. */
@@ -34,7 +33,7 @@ export interface ConsulBackendOptions extends StoreBackendOptions {
 const RESYNC_MS = 30_000;
 /** Time limit for one pass over the services. The next pass does the rest. */
 const PASS_MS = 30_000;
-/** Stands for all services in a list of keys. */
+/** In a list of keys, this means all services. */
 const ALL = '';
 
 /** The backend for Consul. registration.ts decides what to do about a service; this class carries it out. */

@@ -18,7 +18,7 @@ export const marks = {
   digest: 'openebs-digest',
   /**
    * Tells which token has registered the service. The agent uses that token for all later changes of the catalog, even for the
-   * removal, and fails without a word when it is revoked. So a service has to be registered again with each new token.
+   * removal, and fails silently when the token is revoked. So a service has to be registered again with each new token.
    */
   token: 'openebs-login',
 } as const;
@@ -57,11 +57,10 @@ export interface Registration {
   readonly service: AgentService;
 }
 
-/** What to do about one service. */
 export type ConsulStep =
   | { readonly kind: 'none' }
   | { readonly kind: 'register'; readonly registration: Registration }
-  /** `first`: register this before, to give the service the current token. */
+  /** `first`: register this before the removal, so that the service has the current token. */
   | { readonly kind: 'deregister'; readonly first?: Registration }
   /** Another program has registered the service. It stays. */
   | { readonly kind: 'foreign' };
