@@ -81,7 +81,7 @@ function requestOf({ method, path: pattern, input }: AdminCall): SocketRequest {
   return { method, path: fields.size === 0 ? path : `${path}?${query.toString()}` };
 }
 
-/** Tells a plugin that hangs from a request that takes long. The plugin answers this one from memory. */
+/** Distinguishes a hung plugin from a slow request. The plugin answers this probe from memory. */
 function isAnswering(socketPath: string): Promise<boolean> {
   return askSocket(socketPath, { method: 'GET', path: '/v1/health' }, PROBE_MS).then(
     ({ status }) => status === 200,

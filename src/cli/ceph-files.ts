@@ -24,7 +24,7 @@ export interface CephLogin {
 const PROXMOX = '/etc/pve/ceph.conf';
 /** Proxmox, MicroCeph, and all others. */
 const CONFIGURATIONS = [PROXMOX, '/var/snap/microceph/current/conf/ceph.conf', '/etc/ceph/ceph.conf'];
-/** The one with fewer rights first. */
+/** The user with fewer rights comes first. */
 const USUAL_USERS = ['openebs', 'admin'];
 
 type Sections = ReadonlyMap<string, ReadonlyMap<string, string>>;

@@ -21,7 +21,7 @@ export interface AdminClient {
   readonly remove: Caller<'DELETE'>;
 }
 
-/** For a report that can do without this answer. Resolves to undefined if the request fails. */
+/** For a report that also works without this answer. Resolves to undefined if the request fails. */
 export function getIfAnswered<Path extends PlainPath>(
   admin: AdminClient,
   path: Path,

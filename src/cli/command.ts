@@ -18,7 +18,6 @@ export interface CommonOptions {
   readonly socket?: string | undefined;
 }
 
-/** The options of a command whose only option is `--quiet`. */
 export interface QuietOption {
   readonly quiet: boolean;
 }
@@ -37,7 +36,6 @@ export interface Output {
   readonly exitCode?: ExitCode;
 }
 
-/** Standard input. */
 export interface Input {
   /** True if the command can ask a person. */
   readonly isTerminal: boolean;
@@ -76,7 +74,6 @@ export const exitCodes = {
   /** The plugin does not answer. */
   unreachable: 3,
 } as const;
-/** One of `exitCodes`. */
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 
 /** Ends a command. The message names the object, the cause and the remedy. */

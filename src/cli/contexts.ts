@@ -16,7 +16,6 @@ import { table } from './output/table.js';
 /** The bits of a mode that let other users write. A symbolic link has them too. */
 const WRITABLE_BY_OTHERS = 0o022;
 
-/** Runs `context update`. */
 export const updateContexts: Run = async (call, context) => {
   const { dockerConfig } = context;
   const made = await writeContexts(dockerConfig, socketFolder(call));

@@ -1,4 +1,6 @@
-/** A signal to `docker` does not reach its plugins. It closes a socket instead, and waits until they end. */
+/**
+ * `docker` does not forward signals to its plugins. It closes a socket instead, and waits until they exit.
+ */
 import { readFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';

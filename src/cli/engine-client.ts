@@ -8,10 +8,7 @@ import { askSocket, type SocketRequest } from './socket-request.js';
 const TIMEOUT_MS = 5000;
 const UNIX = 'unix://';
 
-/**
- * Creates the client.
- * @param endpoint the address that the docker command uses
- */
+/** @param endpoint the address that the docker command uses */
 export function createEngine(endpoint: string): Engine {
   const socketPath = endpoint.startsWith(UNIX) ? endpoint.slice(UNIX.length) : null;
   return {

@@ -14,7 +14,6 @@ interface EventsOptions {
   readonly limit: string | undefined;
 }
 
-/** Runs `events`. */
 export const showEvents: Run<EventsOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const name = call.options.node;

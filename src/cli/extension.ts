@@ -4,7 +4,9 @@ import type { DockerGlobals } from './command-line/docker-globals.js';
 import type { CommandContext, ExitCode, ProcessContext } from './command.js';
 import type { ServiceViews } from './service-views.js';
 
-/** Each start of the command loads this, so a command loads its code only when it runs. */
+/**
+ * Each start of the command loads this object, so keep it small: a command loads its code only when it runs.
+ */
 export interface CliExtension extends ServiceViews {
   readonly commands?: readonly CommandGroup[];
   /** Each takes the place of the command with its name, to add options or output to it. */

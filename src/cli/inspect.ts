@@ -3,7 +3,6 @@ import { few, nearest, quote } from '../lib/text.js';
 import { type Call, exitCodes, Failure, type Output } from './command.js';
 import { json } from './output/table.js';
 
-/** The options of the commands `inspect`. */
 export interface InspectOptions {
   readonly pretty: boolean;
 }

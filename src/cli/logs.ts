@@ -1,4 +1,4 @@
-/** `logs` shows what the containers of all hosts say. It uses the Docker API of the cluster, like `docker --context openebs`. */
+/** `logs` shows the logs of the containers of all hosts. It uses the Docker API of the cluster, like `docker --context openebs`. */
 import { text } from 'node:stream/consumers';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../docker/container-labels.js';
 import { type LogLine, type LogQuery, readJson, readLogs } from '../docker/container-logs.js';
@@ -22,7 +22,6 @@ interface LogsOptions {
 
 const HOST = 'openebs.host';
 
-/** Runs `logs`. */
 export const showLogs: Run<LogsOptions> = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();

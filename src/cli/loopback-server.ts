@@ -8,7 +8,6 @@ import type { AddressInfo } from 'node:net';
 import { listenBounded } from '../lib/bounded-listener.js';
 import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 
-/** What a server answers, and to whom. */
 export interface LoopbackOptions {
   /** 0: any free one. */
   readonly port: number;
@@ -18,7 +17,6 @@ export interface LoopbackOptions {
   answer(request: IncomingMessage, response: ServerResponse, hasSecret: boolean): void;
 }
 
-/** A server that listens. */
 export interface LoopbackServer {
   readonly port: number;
   /** Resolves after `close`. */
@@ -73,7 +71,7 @@ function headOf({ method = '', url = '', headers }: IncomingMessage): string {
   return `${method} ${url} HTTP/1.1\r\n${lines.join('')}`;
 }
 
-/** Takes the same time for each guess. */
+/** Compares in constant time. */
 function isEqual(one: string, other: string): boolean {
   return timingSafeEqual(hash('sha256', one, 'buffer'), hash('sha256', other, 'buffer'));
 }

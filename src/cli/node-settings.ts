@@ -17,7 +17,6 @@ interface RemoveOptions {
   readonly force: boolean;
 }
 
-/** Runs `node label`. */
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
   const labels = labelsOf(texts);
   const found = await resolveNode(context, name);
@@ -27,7 +26,6 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
   return { document, text: `host ${found.shown} now has ${text}\n` };
 };
 
-/** Runs `node drain`. */
 export const drainNode: Run<DrainOptions> = async (call, context) => {
   const found = await resolveNode(context, call.names[0] ?? '');
   const drained = !call.options.undo;
@@ -57,7 +55,6 @@ export async function warnOfFewerVoters(
   return [`etcd will run on ${count(after, 'host')} instead of ${String(before)}: ${tolerance}`];
 }
 
-/** Runs `cluster remove-node`. */
 export const removeNode: Run<RemoveOptions> = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
   const force = call.options.force ? '1' : undefined;
@@ -66,7 +63,7 @@ export const removeNode: Run<RemoveOptions> = async (call, context) => {
   return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n`, notes };
 };
 
-/** This is longer than a lost host keeps the right to change the etcd members. */
+/** This is longer than a lost host can keep the manager lock. */
 const MEMBER_MS = 30_000;
 
 /** Waits until the etcd member of a removed host is gone too, so that the next command finds none. Returns notes for the user. */

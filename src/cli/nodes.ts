@@ -6,7 +6,6 @@ import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } f
 import { type InspectOptions, notFound, showFound } from './inspect.js';
 import { facts, size, span, table } from './output/table.js';
 
-/** Runs `node ls`. */
 export const listNodes: Run<QuietOption> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
@@ -21,14 +20,12 @@ export const listNodes: Run<QuietOption> = async (call, context) => {
   };
 };
 
-/** Runs `node inspect`. */
 export const inspectNodes: Run<InspectOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const found = call.names.map((name) => findNode(nodes, name));
   return showFound(call, found, details);
 };
 
-/** Asks the plugin for all nodes of the cluster. */
 export function askNodes({ admin }: Pick<CommandContext, 'admin'>): Promise<NodesMessage> {
   return admin.get('/v1/nodes');
 }
@@ -63,7 +60,7 @@ export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly Vo
   return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }
 
-/** Returns the state of a node for users, for whom a stopped plugin is a state of its own. */
+/** Returns the state of a node for users. A stopped plugin is shown as a separate state. */
 export function shownState({ state, isStopped }: NodeMessage): string {
   return isStopped === true ? 'plugin stopped' : state;
 }

@@ -5,7 +5,6 @@ import { forEachName } from './inspect.js';
 import { size, table } from './output/table.js';
 import { waitFor } from './wait.js';
 
-/** Runs `operation ls`. */
 export const listOperations: Run<QuietOption> = async (call, context) => {
   const { operations } = await context.admin.get('/v1/operations');
   const rows = operations.map((one) => [one.id, one.kind, one.subject, one.host, one.state, detailsOf(one)]);
@@ -15,7 +14,6 @@ export const listOperations: Run<QuietOption> = async (call, context) => {
   return { document: { operations }, items: operations, text };
 };
 
-/** Runs `operation cancel`. */
 export const cancelOperations: Run = ({ names }, { admin }) =>
   forEachName(names, 'canceled', (id) => admin.remove('/v1/operations/:id', { id }));
 

@@ -31,7 +31,7 @@ function thisHost(): OwnHost {
 }
 
 /**
- * Returns the engine of this host. For the plugin's own sockets that is the default engine, because they end with the plugin.
+ * Returns the engine of this host. If docker uses one of the plugin's own sockets, returns the default engine, because those sockets close when the plugin stops.
  * @param chosen the engine that docker uses
  * @throws Failure `unreachable` if that engine is not known to be the one of this host
  */
@@ -75,7 +75,9 @@ async function resolved(file: string): Promise<string> {
   );
 }
 
-/** Hostnames are not unique, and a host can have several engines. */
+/**
+ * True if the plugin is installed in another engine than the chosen one. Compares engine IDs, because host names are not unique, and a host can have several engines.
+ */
 async function hasOtherEngineThePlugin(defaultEngine: Engine, chosenId: string): Promise<boolean> {
   try {
     if ((await findPlugin(defaultEngine)) === null) return false;

@@ -9,7 +9,7 @@ import { size, table } from './output/table.js';
 
 /** Longer than the plugin waits for another host. */
 const LIST_MS = 30_000;
-/** A large hard disk needs minutes. The change does not need this command to go on. */
+/** A large hard disk needs minutes. The change continues if this command ends. */
 const CHANGE_MS = 20 * 60_000;
 
 interface CreateOptions {
@@ -25,7 +25,6 @@ interface CreateOptions {
   readonly force: boolean;
 }
 
-/** The command `pool ls`. */
 export const listPools: Run<{ readonly quiet: boolean }> = async ({ options: { quiet } }, { admin }) => {
   const { pools } = await admin.get('/v1/pools', {}, LIST_MS);
   const names = [...new Set(pools.map(({ name }) => `${name}\n`))];
@@ -48,7 +47,6 @@ function row(pool: PoolView): readonly string[] {
   return [name, host || '(all)', kind || '-', ...space, String(volumes), snapshots];
 }
 
-/** The command `pool create`. */
 export const createPool: Run<CreateOptions> = async (call, context) => {
   const [name = ''] = call.names;
   const { cephConf, device, force, keyring, namespace, rbdPool, size: wanted, user } = call.options;
@@ -89,7 +87,6 @@ async function createCephPool(
   return { document: { name }, text: `${name}\n`, notes: remarks };
 }
 
-/** The command `pool default`. */
 export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
   const document = await (name === undefined
     ? admin.get('/v1/pools/default')
@@ -97,13 +94,11 @@ export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
   return { document, text: `${document.name}\n` };
 };
 
-/** The command `pool resize`. */
 export const resizePool: Run = async ({ names: [name = '', newSize] }, { admin }) => {
   await admin.post('/v1/pools/resize', { name, size: newSize }, CHANGE_MS);
   return { document: { name }, text: `${name}\n` };
 };
 
-/** The command `pool rm`. */
 export const removePools: Run<{ readonly force: boolean }> = async ({ names, options }, { admin }) => {
   const remarks: string[] = [];
   const output = await forEachName(names, 'removed', async (name) => {

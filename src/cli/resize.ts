@@ -5,7 +5,7 @@ import { followOperation } from './operations.js';
 /** Longer than a resize waits for other hosts. */
 const TIMEOUT_MS = 10 * 60_000;
 
-/** Begins a resize, and prints its steps until it has ended. The resize does not need this command to go on. */
+/** Starts a resize, and prints its steps until it has ended. The resize continues if this command ends. */
 export const resizeVolume: Run = async ({ names: [volume = '', size = ''] }, context) => {
   const { id } = await context.admin.post('/v1/resizes', { volume, size });
   const resize = await followOperation(context, id, TIMEOUT_MS);

@@ -19,7 +19,6 @@ interface DefaultOptions {
   readonly clear: boolean;
 }
 
-/** Runs `schedule explain`. */
 export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
   if (call.options.container) return explainContainer(call);
   const { hosts } = await context.admin.post('/v1/schedule', {
@@ -55,7 +54,6 @@ async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
   return { document: { host, why }, text: table(['HOST', 'ANSWER', 'REASON'], [[host, 'chosen', why]]) };
 }
 
-/** Runs `schedule default`. */
 export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
   const [isReset, isSet] = [call.options.clear, call.names.length > 0];
   if (isReset && isSet) throw new Failure(exitCodes.usage, 'use either --clear or OPTION=VALUE, not both');

@@ -19,7 +19,9 @@ export function needsRoot(cause: string, sudoLine: string): NoPermission {
   return new NoPermission(`${cause}. Run:\n  ${sudoLine}`);
 }
 
-/** Returns the failure of a command that the users of Docker's socket can run, for another user. */
+/**
+ * Returns the failure for a user who lacks access to Docker's socket, if the command needs only that access.
+ */
 export function needsGroup(socket: string, sudoLine: string): NoPermission {
   return needsRoot(
     `no permission to open ${socket}: join the group docker ("sudo usermod -aG docker $USER", then log in again), or use sudo`,

@@ -7,11 +7,9 @@ import { count, size, span, table } from './output/table.js';
 /** Longer than the plugin waits for the host with the data. */
 const TIMEOUT_MS = 60_000;
 
-/** The command `volume rm`. */
 export const removeVolumes: Run<{ readonly now: boolean }> = ({ names, options: { now } }, { admin }) =>
   forEachName(names, 'removed', (name) => admin.post('/v1/trash/remove', { name, now }, TIMEOUT_MS));
 
-/** The command `volume restore`. */
 export const restoreVolume: Run = async ({ names: [name = '', newName] }, { admin }) => {
   const answer = await admin.post('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
   const { restored, others, purged } = answer;

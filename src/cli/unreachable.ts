@@ -97,7 +97,9 @@ async function describeRemains(): Promise<string> {
   return `. It was removed, but its volumes and their data are still there. A new installation finds them. To remove its containers and this command instead: sudo ${UNINSTALL_SCRIPT}`;
 }
 
-/** The driver listens first, and tells Docker what the start waits for. */
+/**
+ * Returns what the plugin's start is waiting for. The driver's socket listens first, and reports that to Docker.
+ */
 async function askDriver(engine: Engine): Promise<string | null> {
   const answer = await engine.ask('/volumes').catch(() => null);
   const warning = asList(asObject(answer)['Warnings'])

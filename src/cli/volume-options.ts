@@ -7,7 +7,6 @@ interface UpdateOptions {
   readonly opt: readonly string[];
 }
 
-/** Runs `volume update`. */
 export const updateVolume: Run<UpdateOptions> = async (
   { names: [volume = ''], options: { opt } },
   { admin },

@@ -16,7 +16,6 @@ interface ListOptions {
 
 type Volume = VolumesMessage['volumes'][number];
 
-/** Runs `volume ls`. */
 export const listVolumes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const matches = filterOf(call.options.filter, nodes);
@@ -48,7 +47,6 @@ async function listDeleted(
   return { document: { volumes: found }, items: found, text };
 }
 
-/** Runs `volume inspect`. */
 export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   const { volumes } = await context.admin.get('/v1/volumes');
   const names = volumes.map(({ name }) => name);
@@ -58,7 +56,6 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   return showFound(call, found, (volume) => details(volume, context.services));
 };
 
-/** Runs `volume forget`. */
 export const forgetVolumes: Run = ({ names }, { admin }) =>
   forEachName(names, 'forgotten', (name) => admin.remove('/v1/volumes/:name', { name }));
 

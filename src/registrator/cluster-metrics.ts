@@ -1,4 +1,6 @@
-/** The metrics about the whole cluster. Each host reports them, so that a host that is down does not take its alerts with it. */
+/**
+ * The metrics about the whole cluster. Each host reports them, so that alerts still fire when one host is down.
+ */
 import type { MemberReport } from '../cluster/members/formation-view.js';
 import type { CephHealth } from '../dataplane/pools/ceph/client/health.js';
 import type { VolumeState } from '../volumes/requests/volume-service.js';

@@ -1,5 +1,5 @@
 /**
- * What events say about a container before its inspection does, or instead of it.
+ * Derives the state of a container from events, where an inspection would be too late or would not show it.
  *
  * The engine does not answer an inspection while it stops or removes the container, or waits for its volume. And no inspection
  * shows that a container is being stopped.
@@ -16,7 +16,9 @@ const withState = (inspected: Inspected, change: object): Inspected => ({
   State: { ...asObject(inspected['State']), ...change },
 });
 
-/** By action: what the event changes. Only changes that take a container out of service: those cannot wait. */
+/**
+ * How each action changes the inspection. Lists only the actions that take a container out of service, because those are urgent.
+ */
 const changes = new Map<string, (inspected: Inspected) => Inspected | null>([
   ['destroy', () => null],
   ['die', asEnded],
@@ -73,8 +75,7 @@ export const signalsNote = z.record(z.string(), z.record(z.string(), z.number())
 type Signals = z.infer<typeof signalsNote>;
 
 /**
- * Knows the containers that are being stopped: from their stop signal until they exit. There is no time limit, because no
- * inspection shows that of `docker stop -t`.
+ * Tracks the containers that are being stopped, from their stop signal until they exit. There is no time limit, because no inspection shows the timeout of `docker stop -t`.
  *
  * The engine remembers only its last 256 events, so the signals are also in a file for the next process.
  */

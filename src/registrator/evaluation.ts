@@ -22,7 +22,6 @@ import {
 import type { RegistrationProblem } from './problems.js';
 import type { FallbackEntry, Registry } from './registry.js';
 
-/** What is needed to call the policies, and where their results go. */
 export interface EvaluationOptions {
   readonly registry: Registry;
   readonly node: NodeOfSubject;
@@ -48,7 +47,7 @@ const NO_KEYS: ReadonlyMap<string, string> = new Map();
 const SLOW_LIMIT = 5;
 /** Each successful call lowers the count of slow calls by this much. */
 const SLOW_COUNT_DECAY = 0.2;
-/** For one policy and object. A container can have thousands of ports with the same mistake. */
+/** The limit per policy and object. A container can have thousands of ports with the same mistake. */
 const MAX_REMARKS = 10;
 
 /** A policy and the history of its calls, by object. */

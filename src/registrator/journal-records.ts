@@ -137,7 +137,6 @@ function cut(text: string, maxBytes: number): string {
   return `${kept}…`;
 }
 
-/** Which events to read from the journals. */
 export interface JournalQuery {
   /** Events of this node alone. Missing: events of all nodes. */
   readonly node?: string | undefined;

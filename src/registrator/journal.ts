@@ -30,7 +30,6 @@ import {
   timeOf,
 } from './journal-records.js';
 
-/** Where the journal gets its events, and where it saves them. */
 export interface JournalOptions {
   state: State;
   stream: Pick<EventStream, 'subscribe'>;
@@ -376,7 +375,6 @@ const journalDefaults = {
   closeTimeoutMs: 2_000,
 };
 
-/** The sizes and time limits of the journal. */
 export type JournalLimits = typeof journalDefaults;
 
 /**

@@ -34,7 +34,6 @@ import { type Affected, affectedBy, canWait } from './affected-objects.js';
 import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
 import { stablePart } from './stable-part.js';
 
-/** What is needed to observe the objects of an engine. */
 export interface ObservedObjectsOptions {
   readonly stream: Pick<EventStream, 'subscribe'>;
   readonly objects: EngineObjects;
@@ -54,7 +53,7 @@ const objectDefaults = {
   lateDebounceMs: 2000,
   /** Maximum number of parallel queries. */
   sideBySide: 8,
-  /** A query that has waited this long for the engine no longer counts as one of them. */
+  /** A query that has waited this long for the engine no longer counts against that maximum. */
   slowMs: 200,
   reconcileEveryMs: 300_000,
   /** The regular lists inspect dormant objects only this often. */
@@ -63,7 +62,6 @@ const objectDefaults = {
   retryMaxMs: 60_000,
 };
 
-/** The limits and intervals of the observation. */
 export type ObjectLimits = typeof objectDefaults;
 
 /**
@@ -71,7 +69,7 @@ export type ObjectLimits = typeof objectDefaults;
  * the start, so one driver that hangs must not delay the removal forever.
  */
 const GIVE_UP_AFTER = 3;
-/** In a flood of events, one of this many queries is a routine one. */
+/** During a flood of events, every nth query is still a routine one. */
 const ROUTINE_EVERY = 4;
 /** Larger inspections are not kept. */
 const MAX_KEPT_CHARS = 256 * 1024;
@@ -97,9 +95,9 @@ interface Query extends Affected {
   problem?: string;
   /** Of a running container: what the listener knows, as compressed JSON. */
   last?: Uint8Array | null;
-  /** Of a container: IDs of the image and the container of which its inspection has a part. */
+  /** For a container: the IDs of its image and of its network owner, whose data is part of its inspection. */
   related?: readonly (string | null)[];
-  /** Events since the running inspection began, which its result may lack. */
+  /** The events that arrived after the running inspection began. Its result may not reflect them. */
   eventsMeanwhile?: DockerEvent[];
   /** As in the last request. */
   isGone?: boolean;
@@ -127,9 +125,13 @@ export class ObservedObjects {
   readonly #limits: ObjectLimits;
   readonly #queries = new Map<string, Query>();
   readonly #lists: readonly Query[];
-  /** Queries that can begin when fewer others run. The oldest is first, so that a flood of events lets no removal wait for ever. */
+  /**
+   * Queries that wait for a free slot. The oldest is first, so that a flood of events cannot starve a removal.
+   */
   readonly #ready = new Set<Query>();
-  /** The same for routine queries. They give way, so that an event does not wait for a whole list. */
+  /**
+   * The same for routine queries. They have a lower priority, so that an event does not wait for a whole list.
+   */
   readonly #readyRoutine = new Set<Query>();
   readonly #running = new Map<Query, Promise<void>>();
   /** Running queries that count against `sideBySide`. */
@@ -158,7 +160,7 @@ export class ObservedObjects {
   start(): void {
     this.#subscription = this.#options.stream.subscribe((item) => {
       if (item.kind === 'event') this.#onEvent(item.event);
-      // The engine repeats the events since a silent connection was replaced.
+      // After a silent connection was replaced, the engine replays the events, so no list is needed.
       else if (item.gap.reason !== 'renewed') this.#requestLists();
       if (item.kind === 'event')
         for (const affected of affectedBy(item.event)) this.request(affected, canWait(item.event, affected));
@@ -189,7 +191,7 @@ export class ObservedObjects {
     if (query.isDue && (canWait || query.canWait !== true)) return;
     query.isDue = true;
     query.canWait = canWait;
-    // `#finish` continues: queries of one object never overlap, so its changes are reported in order.
+    // If the query is running, `#finish` starts it again. Queries of one object never overlap, so its changes are reported in order.
     if (!this.#running.has(query)) this.#beginSoon(query);
   }
 
@@ -392,8 +394,8 @@ export class ObservedObjects {
   }
 
   /**
-   * Reports an object after its earlier reports.
-   * @param read returns its inspection then; undefined: there is none
+   * Reports an object after its earlier reports have finished.
+   * @param read is called at that time, and returns the inspection; undefined: there is nothing to report
    */
   #report(query: Query, id: string, read: () => Inspected | null | undefined): Promise<void> {
     const report = (query.reporting ?? Promise.resolve()).then(async () => {

@@ -29,7 +29,6 @@ import type { RegistrationProblem } from './problems.js';
 import { parseSource, Registry } from './registry.js';
 import { TraefikFiles } from './traefik/files.js';
 
-/** What the registrator observes, and where it registers. */
 export interface RegistratorOptions {
   /** Shared state with configurations of policies for all hosts. Null: only files configure policies. */
   readonly state: Pick<State, 'watch'> | null;
@@ -178,7 +177,7 @@ export class Registrator {
   #isUnknown(source: string): boolean {
     const { policy, kind, id } = parseSource(source);
     if (this.#observed.isUnknown(kind, id) || this.#evaluation.isUnknown(policy, kind, id)) return true;
-    // Whatever the policy would say: clients must not send requests to a stopped container.
+    // Remove the keys of a stopped container even if its policy is unknown: clients must not send requests to it.
     return this.#isMissing(policy) && (kind !== 'container' || this.#evaluation.hasRunning(id));
   }
 
@@ -190,7 +189,7 @@ export class Registrator {
     const wasRunning = this.#evaluation.hasRunning(id);
     await this.#evaluation.onChange(kind, id, object);
     if (!wasRunning || this.#evaluation.hasRunning(id) || this.#withdrawTimer === undefined) return;
-    // No policy removes what the container has from a missing one.
+    // If a policy is not loaded, nothing else removes the keys that it once registered for this container.
     if (!this.#knowsAllPolicies || this.#library.status().some(({ running }) => !running))
       this.#withdrawSoon.refresh();
   }
@@ -214,7 +213,7 @@ export class Registrator {
   }
 
   /**
-   * Removes now the earlier registrations that `ready` has left for later, because their objects were being inspected again.
+   * Removes the outdated registrations that the start has skipped because their objects were being inspected again.
    * @param deadline ends the wait for the inspections, which may never stop on a busy engine
    */
   async settle(deadline: AbortSignal): Promise<void> {
@@ -315,5 +314,5 @@ export class Registrator {
 
 const WITHDRAW_EVERY_MS = 60_000;
 const SETTLE_POLL_MS = 50;
-/** The files for Traefik wait no longer for the initial registration. */
+/** The files for Traefik wait at most this long for the initial registration. */
 const START_MS = 10_000;

@@ -19,9 +19,11 @@ import type { KeyProblem } from './problems.js';
 /** The entry that a container gets if another one has the key that it wants. */
 export interface FallbackEntry {
   readonly entry: () => readonly [key: string, value: unknown];
-  /** When the container was created. So the same one gets the key after a restart of the registrator. */
+  /**
+   * When the container was created. The oldest one gets the key, so the result is the same after a restart of the registrator.
+   */
   readonly createdMs: number;
-  /** True: whoever has the key or the fallback keeps it, regardless of age. */
+  /** If true, a container keeps the key or the fallback that it has, regardless of its age. */
   readonly isFinal: boolean;
 }
 
@@ -219,7 +221,9 @@ export class Registry {
   }
 }
 
-/** Of the sources with a fallback, only those of one container compete for the key. */
+/**
+ * Returns the sources that compete for a key. Among the sources with a fallback, only those of one container do.
+ */
 function competitorsOf(sources: readonly SourceValue[]): readonly SourceValue[] {
   const all = sources.filter(({ hasYielded, fallback }) => !(hasYielded && fallback?.isFinal));
   if (all.length < 2) return all;

@@ -22,7 +22,7 @@ export interface RunDirectory {
   readonly path: string;
   /** Its path on the host, for messages. */
   readonly shown: string;
-  /** Tells this registrator's files from those of other registrators on the same host. */
+  /** Distinguishes this registrator's files from those of other registrators on the same host. */
   readonly instance: string;
   /** For a dry run. */
   readonly isReadOnly?: boolean;

@@ -19,7 +19,6 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
-/** Runs `cluster ca`. */
 export const showAuthority: Run<AuthorityOptions> = async (call, context) => {
   const authority = call.options.rotate
     ? await rotate(call, context)

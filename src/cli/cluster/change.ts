@@ -8,7 +8,6 @@ import { socketFolder } from '../cluster-engine.js';
 import { followContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
 
-/** The option of commands that wait for a change. */
 export interface TimeoutOption {
   /** In milliseconds. */
   readonly timeout: number;
@@ -35,7 +34,7 @@ export async function changeCluster(
   context: CommandContext,
   change: Change,
 ): Promise<ClusterMessage> {
-  // The installer does this too, but Docker's own commands can also install the plugin. The change does not depend on it.
+  // The installer does this too, but the plugin may have been installed with `docker plugin install`. A failure does not affect the change.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const answer = await change.request(ANSWER_MS);
   return waitFor(context, {

@@ -2,7 +2,6 @@
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure } from '../command.js';
 
-/** The option of commands that ask for the cluster ID. */
 export interface ConfirmOption {
   readonly confirm: string | undefined;
 }

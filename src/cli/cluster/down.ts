@@ -19,7 +19,6 @@ interface DownOptions extends ConfirmOption, TimeoutOption {
   readonly force: boolean;
 }
 
-/** Runs `cluster down`. */
 export const takeClusterDown: Run<DownOptions> = async (call, context) => {
   const { purge, force, timeout: timeoutMs } = call.options;
   const known = await clusterUnlessDown(context, purge);

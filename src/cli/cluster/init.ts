@@ -47,7 +47,6 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
   return { text: invite(context, created), document: { ...document, token, expiresAt } };
 };
 
-/** Runs `cluster voters`. */
 export const setVoters: Run = async (call, context) => {
   // The parser has checked that the argument is one of the allowed numbers.
   const request = { voters: Number(call.names[0]) as VoterCount };

@@ -16,7 +16,6 @@ interface LeaveOptions extends TimeoutOption {
   readonly force: boolean;
 }
 
-/** Runs `cluster join`. */
 export const joinCluster: Run<JoinOptions> = async (call, context) => {
   const body: InputOf<'POST', '/v1/cluster/join'> = {
     token: await tokenOf(call, context),
@@ -45,7 +44,6 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
-/** Runs `cluster leave`. */
 export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };

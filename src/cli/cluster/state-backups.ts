@@ -20,7 +20,6 @@ export const makeStateBackup: Run = async (_call, context) => {
   return { document: created, text: `${file}\n`, notes: [note] };
 };
 
-/** Runs `cluster state-backup ls`. */
 export const listStateBackups: Run<QuietOption> = async (call, context) => {
   const { backups } = await context.admin.get('/v1/cluster/state-backups');
   const rows = backups.map(({ file, createdAt, cluster, keys, bytes, revision }) => [

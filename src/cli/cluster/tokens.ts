@@ -12,7 +12,6 @@ interface CreateOptions {
   readonly quiet: boolean;
 }
 
-/** Runs `cluster token create`. */
 export const createToken: Run<CreateOptions> = async (call, context) => {
   const created = await requestToken(context, {
     ttlMs: call.options.ttl,
@@ -24,7 +23,6 @@ export const createToken: Run<CreateOptions> = async (call, context) => {
   };
 };
 
-/** Runs `cluster token ls`. */
 export const listTokens: Run<QuietOption> = async (call, context) => {
   const { tokens } = await context.admin.get('/v1/cluster/tokens');
   const rows = tokens.map(({ id, createdAt, expiresAt, joined, hosts }) => [
@@ -39,11 +37,9 @@ export const listTokens: Run<QuietOption> = async (call, context) => {
   return { document: { tokens }, items: tokens, text };
 };
 
-/** Runs `cluster token revoke`. */
 export const revokeTokens: Run = ({ names }, { admin }) =>
   forEachName(names, 'revoked', (id) => admin.remove('/v1/cluster/tokens/:id', { id }));
 
-/** Asks the plugin for a new join token. */
 export function requestToken(
   { admin }: CommandContext,
   request: InputOf<'POST', '/v1/cluster/tokens'>,

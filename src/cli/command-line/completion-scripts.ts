@@ -45,9 +45,7 @@ __docker_openebs() {
 compdef __docker_openebs docker
 `;
 
-/** The script for each shell. */
 export const scripts = { bash, zsh } as const;
 
-/** Runs `completion`. */
 export const printScript: Run = ({ names: [shell] }) =>
   Promise.resolve({ text: shell === 'zsh' ? zsh : bash });

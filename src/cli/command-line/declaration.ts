@@ -2,7 +2,6 @@
 import type { Call, CommonOptions, Run } from '../command.js';
 import { always, text, type ValueType } from './values.js';
 
-/** A command of `docker openebs`. */
 export interface Command {
   /** The words that the user types, for example `volume ls`. */
   readonly name: string;

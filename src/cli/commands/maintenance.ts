@@ -10,7 +10,6 @@ const stateBackupFile = text('FILE', async (admin) => {
   return backups.map(({ file }) => file);
 });
 
-/** The commands for etcd, its state backups and the certificate authority, and `cluster down`. */
 export const maintenanceCommands: readonly Command[] = [
   {
     name: 'cluster voters',

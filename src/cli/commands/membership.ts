@@ -10,7 +10,6 @@ const tokenId = text('ID', async (admin) => {
   return tokens.map(({ id }) => id);
 });
 
-/** The commands that add and remove hosts. */
 export const membershipCommands: readonly Command[] = [
   withOptions({
     name: 'cluster init',

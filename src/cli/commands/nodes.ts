@@ -3,10 +3,8 @@ import { type Command, flag, withOptions } from '../command-line/declaration.js'
 import { text } from '../command-line/values.js';
 import { ABOUT_NODE, nodeName, pretty } from './shared.js';
 
-/** The option `--undo` of `node drain`. */
 export const undoDrain = flag('Allow new volumes and etcd members again');
 
-/** The commands `node ...`, and the Docker contexts of the hosts. */
 export const nodeCommands: readonly Command[] = [
   withOptions({
     name: 'node ls',

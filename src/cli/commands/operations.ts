@@ -7,7 +7,6 @@ const runningOperation = text('OPERATION', async (admin) => {
   return operations.filter(({ state }) => state === 'running').map(({ id }) => id);
 });
 
-/** The commands `operation ...`. */
 export const operationCommands: readonly Command[] = [
   withOptions({
     name: 'operation ls',

@@ -7,7 +7,6 @@ const poolName = text('NAME', async (admin) => {
   return [...new Set(pools.map(({ name }) => name))];
 });
 
-/** The commands `pool ...`. */
 export const poolCommands: readonly Command[] = [
   withOptions({
     name: 'pool ls',

@@ -2,7 +2,6 @@
 import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 
-/** The commands `schedule ...`. */
 export const scheduleCommands: readonly Command[] = [
   withOptions({
     name: 'schedule explain',

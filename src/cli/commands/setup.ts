@@ -2,7 +2,6 @@
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { oneOf, text } from '../command-line/values.js';
 
-/** The commands `set`, `install`, `version` and `completion`. */
 export const setupCommands: readonly Command[] = [
   {
     name: 'set',

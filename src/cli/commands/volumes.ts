@@ -8,7 +8,6 @@ const deletedVolumeName = text('NAME', async (admin) => {
   return [...new Set(volumes.map(({ name }) => name))];
 });
 
-/** The commands `volume ...`. */
 export const volumeCommands: readonly Command[] = [
   withOptions({
     name: 'volume ls',

@@ -1,4 +1,6 @@
-/** All that the page can ask for. It never reaches the admin socket itself, so its secret cannot destroy data or read a key. */
+/**
+ * All requests that the page can make. The page has no direct access to the admin socket, so its secret cannot be used to destroy data or to read a key.
+ */
 import type { AdminClient } from '../clients.js';
 import { eventRow } from '../events.js';
 import { namesOfNodes } from '../nodes.js';

@@ -15,11 +15,11 @@ interface DashboardOptions {
   readonly idle: number;
 }
 
-/** An open page asks more often than this. */
+/** An open page sends requests more often than this. */
 const MIN_IDLE_MS = 5000;
 const MAX_IDLE_MS = 7 * 24 * 3_600_000;
 
-/** Prints the link, and serves the page until nobody looks at it any more. */
+/** Prints the link, and serves the page until it has been idle for the given time. */
 export const runDashboard: Run<DashboardOptions> = async ({ options }, context) => {
   if (options.idle < MIN_IDLE_MS || options.idle > MAX_IDLE_MS)
     throw new Failure(exitCodes.usage, 'invalid --idle: use a time from 5s to 168h');

@@ -94,7 +94,7 @@ export interface PoolView {
   readonly freeBytes: number;
 }
 
-/** What is lost of a volume with its pool, although it has a copy elsewhere. */
+/** A copy of a volume outside of its pool, and what would be lost if the user had to restore from it. */
 export interface Fallback {
   readonly tone: Tone;
   /** The page groups volumes by this text, and shows the oldest time of each group. */
@@ -127,7 +127,7 @@ export interface VolumeRow extends Pick<VolumeMessage, 'name' | 'createdAt' | 's
   readonly projects: readonly string[];
 }
 
-/** A Compose project on one host, or a single container about which a service has something to say. */
+/** A Compose project on one host, or a single container for which a service reports something. */
 export interface ProjectRow {
   readonly name: string;
   readonly kind: 'project' | 'container';
@@ -148,7 +148,6 @@ export interface ProjectColumn {
   readonly hint: string;
 }
 
-/** An operation. */
 export interface OperationRow extends OperationMessage {
   readonly details: string;
 }

@@ -9,7 +9,9 @@ export type Api = Readonly<Record<string, (query: Readonly<Record<string, string
 
 export interface DashboardPart {
   readonly layout?: Partial<Layout>;
-  /** The handlers that its layout names. The secret of the page reaches them, so none may destroy data or read a key. */
+  /**
+   * The handlers that its layout names. Anybody with the page's secret can call them, so none may destroy data or read a key.
+   */
   readonly createApi?: (admin: AdminClient) => Api;
   /** Runs for each overview, every few seconds. A failed request must not hide the rest. */
   readonly readOverview?: (admin: AdminClient, documents: Documents) => Promise<OverviewPart>;

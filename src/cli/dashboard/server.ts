@@ -9,7 +9,6 @@ import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure } from '../command.js';
 import type { Api } from './part.js';
 
-/** What to serve, where, and for how long. */
 export interface DashboardSettings {
   readonly api: Api;
   readonly script: string;
@@ -20,7 +19,6 @@ export interface DashboardSettings {
   readonly idleMs: number;
 }
 
-/** A server that listens. */
 export interface Dashboard {
   /** The secret is in its fragment, which browsers send to no server. */
   readonly link: string;
@@ -56,7 +54,9 @@ const HEADERS = {
   'cache-control': 'no-store',
 };
 
-/** Excludes a site whose own name resolves to 127.0.0.1. The port is free, because an SSH tunnel can have another one. */
+/**
+ * Checks the Host header against DNS rebinding, in which a site's own name resolves to 127.0.0.1. Any port is allowed, because an SSH tunnel can use another one.
+ */
 const LOOPBACK = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/;
 const SECRET_HEADER = /^authorization: Bearer (\S+)\r$/im;
 /** Larger answers are compressed, because an SSH tunnel can be slow. */

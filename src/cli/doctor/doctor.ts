@@ -24,7 +24,6 @@ import {
 } from './plugin.js';
 import { checkPorts } from './ports.js';
 
-/** Runs `doctor`. */
 export const runDoctor: Run = async (_call, context) => {
   const checks = await runChecks(context);
   const healthy = !checks.some(({ state }) => state === 'fail');

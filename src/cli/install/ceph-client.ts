@@ -29,7 +29,9 @@ export interface CephClientPlaces {
   readonly named: string | undefined;
   /** The root directory of the host. */
   readonly root: string;
-  /** The host runs a client. It may have pulled that from a registry, which a plugin from the archive cannot do. */
+  /**
+   * The host runs a client. It may have pulled that client from a registry, which a plugin from the archive cannot do.
+   */
   readonly isRunning?: boolean;
 }
 
@@ -72,7 +74,9 @@ async function hasClient({ root, isRunning }: CephClientPlaces): Promise<boolean
   return (await Promise.all(names.map((name) => isFile(path.join(all, name, 'image.json'))))).includes(true);
 }
 
-/** A plugin without its own client could not mount the Ceph volumes of this host. */
+/**
+ * Rejects an upgrade that would leave this host without a Ceph client, because the plugin could then not mount its Ceph volumes.
+ */
 async function rejectLoss(places: CephClientPlaces, source: string): Promise<null> {
   if (!(await hasClient(places))) return null;
   throw new Failure(

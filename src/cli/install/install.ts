@@ -18,7 +18,6 @@ interface InstallOptions {
   readonly skipChecks: boolean;
 }
 
-/** Runs `install`. */
 export const installPlugin: Run<InstallOptions> = async (call, context) => {
   const [folder = '', ...settings] = call.names;
   const plugins = pluginsOf(context);

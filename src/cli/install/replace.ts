@@ -86,7 +86,7 @@ function warnBeforeInterruption(context: CommandContext): void {
 
 /** Restores the previous state after a failed start. Resolves to a failure that describes the error and the present state. */
 async function rollBack(installer: Installer, before: ManagedPlugin | null, cause: Error): Promise<Failure> {
-  // First, because the next start removes it.
+  // Read this first, because the next start removes the file.
   const rejected = await readRejectedSettings();
   const now = await restore(installer, before).catch(
     (another: unknown) =>

@@ -5,7 +5,6 @@ import { requireDataDirectory } from './preflight.js';
 import { pluginsOf } from './plugins.js';
 import { finishStart, replacePlugin } from './replace.js';
 
-/** Runs `set`. */
 export const setSettings: Run = async (call, context) => {
   const settings = call.names;
   const plugins = pluginsOf(context);

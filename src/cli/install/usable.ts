@@ -56,7 +56,7 @@ export function untilUsable(context: CommandContext): Promise<PluginState> {
   return waitFor(context, {
     timeoutMs: USABLE_MS,
     poll: async (pollMs) => ({
-      // First: if the old container is gone by now, only the new one can answer the next question.
+      // Read the image first: if the old container is gone by now, the next answer must come from the new one.
       etcdImage: await readEtcdImage(context),
       cluster: await context.admin.get('/v1/cluster', {}, pollMs),
       health: await context.admin.get('/v1/health', {}, pollMs),

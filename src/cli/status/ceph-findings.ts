@@ -36,7 +36,6 @@ export function* cephFindings({ ceph }: Documents): Generator<Finding> {
   }
 }
 
-/** The space of a pool. */
 export interface Space {
   readonly sizeBytes: number;
   readonly freeBytes: number;

@@ -18,7 +18,6 @@ interface StatusOptions {
   readonly verbose: boolean;
 }
 
-/** Runs `cluster status`. */
 export const showStatus: Run<StatusOptions> = async (call, context) => {
   await untilStarted(context);
   // With --socket, the engine may be another host's.
@@ -118,7 +117,7 @@ function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
   }).join('; ');
 }
 
-/** Says what a state backup lacks: a date alone would read as if the data were safe. */
+/** Says that a state backup has only records. With only a date, users would think that their data is safe. */
 function recordsLine({ formation }: ClusterMessage, now: number): string {
   if (!formation?.stateBackup) return '';
   const age = span((now - Date.parse(formation.stateBackup.createdAt)) / 1000);

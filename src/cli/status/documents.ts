@@ -1,4 +1,4 @@
-/** Asks the plugin for all that `status` and the dashboard draw their findings from. */
+/** Reads everything from the plugin that `status` and the dashboard need for their findings. */
 import { type AdminClient, getIfAnswered } from '../clients.js';
 import { type ServiceViews, taskNamesOf } from '../service-views.js';
 import type { Documents, ReadSlow, Status } from './finding.js';

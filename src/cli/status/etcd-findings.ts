@@ -122,7 +122,7 @@ function* ownMemberFindings(
   { problem, memberRestart }: FormationMessage,
   { health, cluster: { etcd } }: Documents,
 ): Generator<Finding> {
-  // Several tasks can fail with the same error, which the user needs to read only once. Its words do not matter here.
+  // Several tasks can fail with the same error, which the user needs to read only once.
   if (problem !== null && problem !== etcd.problem && !Object.values(health.problems).includes(problem))
     yield wrong(
       'etcd member',
@@ -251,7 +251,7 @@ function* voterCount({ formation, voters, down, doing, documents }: Analysis): G
   if (doing !== null) yield note('etcd', `${numbers}; in progress: ${doing}`);
   else if (have < votersFor(formation.voters, documents.nodes.nodes))
     yield note('etcd', `${numbers}; another host gets a member soon`);
-  // An even number is a risk: 4 voters tolerate one failure, as 3 do, but one more voter can fail.
+  // An even number is a risk: 4 voters tolerate only one failure, like 3, but have one more voter that can fail.
   else if (have % 2 === 0)
     yield wrong('etcd', `${numbers}; ${risk}`, isTooMany ? 'nothing: the plugin removes one voter' : invite);
   else yield note('etcd', `${numbers}; ${risk}`, isTooMany ? '' : invite);

@@ -7,7 +7,7 @@ import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
-/** Reports the hosts whose own disk fails. This host knows that of itself also without etcd. */
+/** Reports the hosts whose own disk fails. For this host, that also works without etcd. */
 export function* diskFindings(documents: Documents): Generator<Finding> {
   const { nodes } = documents.nodes;
   const nameOf = namesOfNodes(nodes);
@@ -23,7 +23,7 @@ export function* diskFindings(documents: Documents): Generator<Finding> {
   }
 }
 
-/** Returns how a disk of a host fails; undefined if none is known to. */
+/** Describes the disk failure of a host; undefined if none is known. */
 export function diskProblemOf(
   { cluster, health, nodes }: Documents,
   node: string | null,

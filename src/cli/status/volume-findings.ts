@@ -6,7 +6,7 @@ import { namesOfNodes } from '../nodes.js';
 import { count, size } from '../output/table.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
-/** The finding about a host that is unavailable or was removed stands for all of its volumes. */
+/** True if the finding about an unavailable or removed host already explains the problem of this volume. */
 function isExplainedByHost({ state, node }: VolumeMessage['status'], { cluster, nodes }: Documents): boolean {
   if (state !== 'lost') return state === 'unavailable';
   return node !== cluster.node && nodes.nodes.every(({ id }) => id !== node);

@@ -8,7 +8,6 @@ import type { KeyProblem } from '../problems.js';
 import type { BackendStats, CloseMode, RegistryBackend } from './backend.js';
 import { ProblemKeys, type WantedValue } from './common.js';
 
-/** What every backend needs. */
 export interface StoreBackendOptions {
   readonly log: Log;
   readonly retryMinMs?: number;
@@ -142,7 +141,9 @@ export abstract class StoreBackend implements RegistryBackend {
     this.#wake();
   }
 
-  /** True if a replica must not take this key yet. The container that had it before the restart may still wait for its inspection. */
+  /**
+   * True if a replica must not take this key yet, because the container that had it before the restart may not have been inspected yet.
+   */
   protected isTooEarly(key: string, formerSource: string | undefined): boolean {
     const { source, onTaken } = this.wanted.get(key) ?? {};
     return !this.isComplete && onTaken !== undefined && (formerSource ?? source) !== source;

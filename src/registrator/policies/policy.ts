@@ -35,8 +35,9 @@ export interface Remarks {
   /** Why something is not registered, if that is how it should be: the container is paused, for example. */
   expected(text: string): void;
   /**
-   * Replicas may want the same key. The oldest container gets it; `other` returns the key and the value for each other one.
-   * @param isFinal true: the first one gets it, and no container changes its key while it is registered
+   * Sets a fallback for a key that several replicas may want. The oldest container gets the key.
+   * @param other returns the key and the value for each of the other containers
+   * @param isFinal if true, the first container to register gets the key, and no container changes its key while it is registered
    */
   ifTaken(key: string, other: () => readonly [key: string, value: unknown], isFinal?: boolean): void;
 }
@@ -113,7 +114,7 @@ function toValue(key: string, value: unknown): string {
   return text;
 }
 
-/** The error for a mistake in a policy, its configuration or its input, which no retry can mend. */
+/** The error for a mistake in a policy, its configuration or its input, which no retry can fix. */
 export function invalidArgument(text: string): AppError {
   return new AppError('invalid_argument', text);
 }

@@ -24,7 +24,7 @@ const LIMITS = {
 };
 /** For the start of a thread. Generous, because a thread starts slowly while the host boots, for example. */
 const START_MS = 60_000;
-/** A new thread loads this first, so that no policy gets the time that is meant for the start. */
+/** A new thread loads this first, so that the long start timeout never applies to a user's policy. */
 const EMPTY_MODULE: PolicyModule = { file: '', source: '' };
 
 /**

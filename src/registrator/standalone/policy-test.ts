@@ -18,7 +18,6 @@ import {
 import { loadUserPolicy } from '../policies/user-policies.js';
 import { Sandbox } from '../policies/sandbox.js';
 
-/** The arguments of `policy test`. */
 export interface PolicyTest {
   /** The file of a policy, or the name of a built-in policy. */
   readonly policy: string;

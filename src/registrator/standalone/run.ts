@@ -28,7 +28,6 @@ import type { State } from '../../cluster/state/state.js';
 import type { SettingName } from './setting-table.js';
 import type { StandaloneSettings } from './settings.js';
 
-/** A registrator that has started. */
 export interface Running {
   readonly registrator: Registrator;
   readonly metrics: Metrics;
@@ -196,7 +195,7 @@ function readFiles(
   );
 }
 
-/** Nobody has credentials for this port, and anybody may ask. */
+/** This port needs no credentials, so the rate of requests is limited. */
 const REQUESTS_PER_SECOND = 20;
 
 /** Returns the running registrator, or null while it waits for the Docker engine. */

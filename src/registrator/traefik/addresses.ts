@@ -1,6 +1,5 @@
 /**
- * Addresses in labels, such as `http://gate:9091/auth`. They were written for a Traefik on the container's network. One that names
- * the container itself gets the address at which all hosts reach that port. One that only works on some hosts is a problem.
+ * Translates addresses in labels, such as `http://gate:9091/auth`. Users write them for a Traefik on the container's network. An address that names the container itself is replaced with one that all hosts can reach. An address that works only on some hosts is reported as a problem.
  */
 import { isIP } from 'node:net';
 import { z } from 'zod';
@@ -25,7 +24,7 @@ export const whereabouts = z.object({
 /** The names and networks of a container, which decide what an address in its labels means. */
 export type NetworkIdentity = z.infer<typeof whereabouts>;
 
-/** The container whose label has an address, and the way to find its ports. */
+/** The container whose label has the address, and the function that finds its ports. */
 export interface AddressOwner {
   readonly container: NetworkIdentity;
   readonly find: FindEndpoint;
@@ -52,7 +51,7 @@ const DEFAULT_PORTS = new Map(
   Object.entries({ http: '80', h2c: '80', https: '443', redis: '6379', rediss: '6379' }),
 );
 const TLS_SCHEMES = ['https', 'rediss', 'wss', 'ldaps'];
-/** Names for the host, or for the network namespace, of whoever asks. */
+/** Names that mean the caller's own host or network namespace. */
 const LOCAL_HOSTS = ['localhost', 'host.docker.internal', 'host.containers.internal', '172.17.0.1'];
 
 /** Whether Traefik compares a certificate with the host of the address. `byScheme`: if the scheme has TLS. */
@@ -110,7 +109,7 @@ function withoutNetwork(name: string, { networks }: NetworkIdentity): string {
 function isOwn({ name, isPortWritten }: Address, container: NetworkIdentity): boolean {
   const short = withoutNetwork(name, container);
   if (short !== name && container.names.includes(short)) return true;
-  // A container may also have its public name. Without a port, that means the way through Traefik.
+  // A container may also use its public name. Without a port, such an address goes through Traefik.
   const mayBePublic = name.includes('.') && isIP(name) === 0 && !isPortWritten;
   return container.names.includes(name) && !mayBePublic;
 }

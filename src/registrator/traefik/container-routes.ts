@@ -53,13 +53,21 @@ export interface Definition {
   readonly server?: JsonObject | undefined;
   /** For a service with a port for health checks. */
   readonly check?: CheckedPort | undefined;
-  /** For a service without a server, unless its container has reported that: whether it is a problem depends on other containers. */
+  /**
+   * Set for a service without a server, unless its container has already reported that. Whether this is a problem depends on other containers.
+   */
   readonly unreachable?: Unreachable | undefined;
-  /** For a middleware with the address of its container: what is equal for the replicas of that container on its host. */
+  /**
+   * Set for a middleware that has the address of its own container: the settings that are equal for all replicas of that container on its host.
+   */
   readonly identity?: JsonObject | undefined;
-  /** True for a middleware that does not work, or whose container does not serve: that of a replica is better. */
+  /**
+   * True for a middleware that does not work, or whose container does not serve. The middleware of a replica is then preferred.
+   */
   readonly isStandby?: boolean;
-  /** True for a router that the labels did not ask for, to a service that they did. It says nothing about who shares the service. */
+  /**
+   * True for a default router to a service that the labels define. It is ignored when the merge decides which containers share the service.
+   */
   readonly isIncidental?: boolean;
 }
 
@@ -74,7 +82,7 @@ export interface CheckedPort {
 export interface ContainerRoutes {
   readonly definitions: Definition[];
   readonly problems: string[];
-  /** What has no effect, if that is how it should be. */
+  /** Notes about labels that have no effect, where that is expected. */
   readonly remarks: string[];
 }
 
@@ -150,7 +158,7 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
     protocol,
     kind: 'middlewares',
     name,
-    // An empty one refuses all requests. Without it, they would use the middleware of another container with this name.
+    // Keep a broken middleware as an empty one, which refuses all requests. Otherwise the requests would use another container's middleware of the same name.
     settings: works ? settings : {},
     type: typeOf(given),
     identity: namesContainer ? { given, service: container.defaultName } : undefined,
@@ -168,7 +176,7 @@ function wrongAddressIn(
   translations: readonly Translation[],
   container: Container,
 ): string | null {
-  // Traefik lets the caller in if any program at that address answers with 200.
+  // Traefik accepts the request if any program at that address answers with 200.
   const ambiguous = translations.find((one) => one.isAmbiguous)?.warning;
   if ('forwardAuth' in given && ambiguous !== undefined) return ambiguous;
   const [unreachable] = translations.flatMap((one) => one.unreachable ?? []);
@@ -190,7 +198,7 @@ function addRoutersAndServices(routes: ContainerRoutes, context: Context, sectio
   const results = wanted.map(([name, settings]) => routerOf(name, settings, services, context));
   routes.problems.push(...results.filter((result) => typeof result === 'string'));
   const routers = results.filter((result) => typeof result !== 'string');
-  // If the labels ask only for middlewares, nobody misses the router that the container gets by default.
+  // If the labels define only middlewares, it is no problem that the default router does not work.
   const onlyProvides = labelled.length === 0 && named(section, 'middlewares').length > 0;
   const isMissed = (service: Definition) =>
     wanted.length === 0 ||
@@ -213,8 +221,7 @@ export function hasMiddlewares({ middlewares }: JsonObject): boolean {
 }
 
 /**
- * False for a router without a server that has nothing else to do. A middleware may answer by itself, and a router may only be
- * there for its certificate. One that protects a path has to stay too: otherwise a router with a wider rule would serve that path.
+ * False for a router that has no server and no other purpose. A middleware may answer by itself, and a router may exist only for its certificate. A router that protects a path must stay too: otherwise a router with a wider rule would serve that path.
  */
 function isKept({ settings }: Definition, services: readonly Definition[]): boolean {
   const service = services.find(({ name }) => name === settings['service']);
@@ -234,12 +241,14 @@ function mistakeIn(middleware: JsonObject): string | null {
     : null;
 }
 
-/** Removes `@docker` from a reference, and `@redis` for users of traefik-kop. What these providers had is now in the same file. */
+/**
+ * Removes `@docker` from a reference, and `@redis` for users of traefik-kop. The definitions of these providers are now in the same file.
+ */
 export function withoutProvider(reference: string): string {
   return reference.replace(/@(docker|redis)$/, '');
 }
 
-/** A text is the reason why there is no router. */
+/** Returns the router, or a string that says why there is none. */
 function routerOf(
   name: string,
   settings: JsonObject,
@@ -261,7 +270,9 @@ function routerOf(
   };
 }
 
-/** A service without a server stays too. Otherwise its name would mean the service of another container. */
+/**
+ * Keeps a service even if it has no server. Otherwise its name would refer to the service of another container.
+ */
 function serviceOf(name: string, given: JsonObject, context: Context, problems: string[]): Definition {
   const { container, protocol } = context;
   const { server: labels, ...balancer } = asObject(given['loadBalancer']);
@@ -293,7 +304,7 @@ function serverOf(labels: JsonObject, checkPort: number, context: Context): Serv
   const { protocol, find } = context;
   const { url, port, scheme, ...more } = labels;
   if (url) return serverAtUrl(labels, checkPort, context);
-  // One invalid URL would cost the whole service, also the servers of other containers.
+  // One invalid URL would break the whole service, including the servers of other containers.
   if (!/^[a-z][a-z\d+.-]*$|^$/i.test(asText(scheme)))
     return invalid(`${quote(asText(scheme))} is no scheme: use http, https or h2c`);
   const transport = protocol === 'udp' ? 'udp' : 'tcp';

@@ -4,7 +4,7 @@ import { z } from 'zod';
 const unreachable = z.object({
   /** Cause and remedy. */
   problem: z.string(),
-  /** True if the container does not even expose the port. The Docker provider demands a port, so people invent one. */
+  /** True if the container does not even expose the port. The Docker provider demands a port, so users give a dummy. */
   mayBeDummy: z.boolean().optional(),
 });
 

@@ -22,7 +22,6 @@ import { mergeRoutes } from './document.js';
 import type { RoutedContainer } from './names.js';
 import type { Version } from './versions.js';
 
-/** Where the routes come from, and where their files go. */
 export interface TraefikFilesOptions {
   readonly state: Pick<State, 'watch'>;
   readonly directory: RunDirectory;
@@ -144,7 +143,7 @@ class TraefikFile {
   #written = { text: '', stamp: '' };
   #isStarted = false;
   #wasPresent = false;
-  /** Until this time of `performance.now`, hosts that etcd does not know keep their routes. */
+  /** Until this time (`performance.now`), the file keeps the routes of hosts that are missing in etcd. */
   #returnUntilMs = 0;
   #timer: NodeJS.Timeout | undefined;
 
@@ -168,7 +167,7 @@ class TraefikFile {
   close(): void {
     this.#watch.close();
     clearInterval(this.#check);
-    // This host may just have withdrawn its keys, which is no loss in etcd.
+    // This host may just have withdrawn its own keys. That does not mean that etcd has lost data.
     this.#returnUntilMs = 0;
     if (this.#timer) this.#update();
     this.#published = null;
@@ -207,7 +206,7 @@ class TraefikFile {
         replaceFile(path.join(this.#options.directory.path, fileOf(this.#instance)), text);
         this.#written = { text, stamp: this.#stamp() };
       }
-      // The policy reports those of this host.
+      // The policy already reports the problems of this host's containers.
       const ofOthers = containers.filter(({ node }) => node !== this.#options.node);
       const theirs = ofOthers.flatMap(({ object, problems: texts, remarks, expected }) => [
         ...texts.map((problem) => ({ object, problem, expected })),
@@ -268,7 +267,9 @@ class TraefikFile {
     };
   }
 
-  /** Changes when the file does. Does not open it, because a container may have put a pipe there. */
+  /**
+   * Returns a value that changes when the file changes. Does not open the file, because a container may have put a pipe there.
+   */
   #stamp(): string {
     const found = attempt(() => lstatSync(path.join(this.#options.directory.path, fileOf(this.#instance))));
     return found ? `${String(found.ino)} ${String(found.mtimeMs)} ${String(found.size)}` : 'missing';

@@ -33,7 +33,6 @@ export function isInvented(name: string): boolean {
   return !READ.test(name) && !MEANT.test(name);
 }
 
-/** The result of reading the labels of one container. */
 export interface ReadLabels {
   /** The values, under the names that Traefik documents. */
   readonly tree: JsonObject;

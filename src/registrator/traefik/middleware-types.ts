@@ -14,7 +14,7 @@ export function typeOf(middleware: JsonObject): string | undefined {
   return type === 'ipWhiteList' ? 'ipAllowList' : type;
 }
 
-/** True for a type that may decide who gets in. */
+/** True for a type of middleware that may control access. */
 export function mayProtect(type: string): boolean {
   return PROTECTING.includes(type) || type.startsWith('plugin.');
 }

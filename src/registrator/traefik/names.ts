@@ -38,11 +38,11 @@ export const definitionKey = ({ protocol, kind, name }: Pick<Definition, 'protoc
   `${protocol} ${kind} ${name}`;
 const digestOf = (value: unknown) => hash('sha1', JSON.stringify(value));
 
-/** Most definitions stay the same from one document to the next. */
+/** Caches the hash of each definition, because most stay the same from one document to the next. */
 const firstVariants = new WeakMap<Definition, string>();
 
 function firstVariantOf(definition: Definition, node: string): string {
-  // Equal labels on another host may belong to a login with other users.
+  // Include the host: the same labels on another host may refer to a login service with different users.
   const compared = () =>
     definition.identity ? [definition.identity, node] : withReferences(definition, (_kind, name) => name);
   const variant = firstVariants.get(definition) ?? digestOf(withSortedFields(compared()));
@@ -139,7 +139,7 @@ export class Names {
     const key = definitionKey({ protocol: from.definition.protocol, kind, name });
     const own = from.siblings.get(key);
     if (own) return [own];
-    // An `sso` that only compresses must not replace the `sso` that asks for a login, not even on its own host.
+    // A middleware `sso` that only compresses must not replace another `sso` that asks for a login, not even on its own host.
     const rivals = this.#rivals.get(key);
     if (rivals) return rivals;
     const near = this.#variantsOf(key, from.container.node);
@@ -215,7 +215,9 @@ function borrowedMiddlewaresOf(member: VariantMember): string[] {
   return middlewareKeysOf(member).filter((key) => !member.siblings.has(key));
 }
 
-/** The middlewares that may decide who gets in, and the chains that may lead to one. Those of other providers are unknown. */
+/**
+ * The middlewares that may control access, and the chains that may contain one. Those of other providers are unknown.
+ */
 function protectingMiddlewares(members: readonly VariantMember[]): Set<VariantMember> {
   const found = new Set(members.filter(({ definition }) => mayProtect(definition.type ?? '')));
   const uses = members
@@ -263,7 +265,7 @@ function byRouters(equal: readonly VariantMember[]): Map<string, VariantMember[]
     nodes: Set<string>;
     routers: Map<string, string>;
   }[] = [];
-  // Those without routers come last, so that they join no two groups.
+  // Services without routers come last, so that they cannot merge two groups.
   for (const [key, members] of [...alike].toSorted(([a], [b]) => (a < b ? 1 : -1))) {
     const nodes = [...new Set(members.map(({ container }) => container.node))];
     const routers = members.flatMap(routersOf);

@@ -1,4 +1,6 @@
-/** Addresses on Docker's networks. Each host has the same ones, so they mean another machine for a Traefik on another host. */
+/**
+ * Recognizes addresses on Docker's networks. All hosts use the same ranges, so for a Traefik on another host such an address means a different container.
+ */
 import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net';
 import { attempt } from '../../lib/attempt.js';
 

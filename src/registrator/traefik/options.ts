@@ -11,7 +11,9 @@ export type Fields = Readonly<Record<string, OptionType>>;
 
 /** The type of an option, and the releases of Traefik that know it. */
 export type OptionType = {
-  /** The first release of Traefik that knows the option; before it, patches of older lines that also know it. */
+  /**
+   * The first release of Traefik that knows the option. It is last in the list, after the patch releases of older lines that also know it.
+   */
   readonly since?: readonly Version[];
   /** True if requests are as safe without the option. Then it is left out where it is unclear whether Traefik knows it. */
   readonly isDispensable?: boolean;

@@ -1,6 +1,5 @@
 /**
- * What takes the place of a middleware or service that is missing, unclear or wrong. Traefik would drop the routers that need it.
- * Then a router with a wider rule would get their requests, and serve a protected path without the protection.
+ * Stand-ins for a middleware or service that is missing, ambiguous or invalid. Without one, Traefik would drop the routers that need it. A router with a wider rule would then get their requests, and serve a protected path without the protection.
  */
 import type { JsonObject } from '../../lib/json.js';
 import type { Definition } from './container-routes.js';

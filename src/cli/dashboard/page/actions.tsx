@@ -10,7 +10,6 @@ interface VolumeButtonsProps {
   readonly actions: readonly VolumeAction[];
 }
 
-/** Shows the buttons of a volume. */
 export function VolumeButtons({ volume: { name, status }, actions }: VolumeButtonsProps): VNode {
   return (
     <div class="buttons">

@@ -62,7 +62,6 @@ const eventColumns: readonly Column<readonly string[]>[] = [
   })),
 ];
 
-/** Shows the view. */
 export function Activity({ overview }: OverviewProps): VNode {
   const { value: events, error } = usePolled<EventRows>(pathOf('events'), EVENTS_EVERY_MS);
   return (

@@ -14,7 +14,6 @@ export function keepSecret(): void {
   history.replaceState(null, '', '#/');
 }
 
-/** Returns the path of a request. */
 export function pathOf(name: string, query: Readonly<Record<string, string>> = {}): string {
   return `/api/${name}?${new URLSearchParams(query).toString()}`;
 }

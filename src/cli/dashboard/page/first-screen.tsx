@@ -1,4 +1,4 @@
-/** Answers whether all is well, and which data the loss of a host would cost. */
+/** The first screen: shows whether there are problems, and which data would be lost with each host. */
 import type { VNode } from 'preact';
 import { count } from '../../output/table.js';
 import type { Finding } from '../../status/finding.js';
@@ -15,7 +15,6 @@ export function verdictOf({ findings }: Overview): string {
   return problems === 0 ? 'All is well' : count(problems, 'problem');
 }
 
-/** Shows the view. */
 export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdated: boolean }): VNode {
   const { findings, operations } = overview;
   const problems = findings.filter(({ level }) => level === 'wrong');

@@ -8,7 +8,6 @@ import { Age, Badge, Fullness, type OverviewProps, VolumeLinks } from './parts.j
 const WITHOUT_FALLBACK: Fallback = { tone: 'bad', text: 'All of these, which have no backup', time: '' };
 const WORST_FIRST: readonly Tone[] = ['bad', 'warn', 'busy', 'good'];
 
-/** Shows the cards. */
 export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps): VNode {
   return (
     <div class="cards">

@@ -12,12 +12,10 @@ export interface OverviewProps {
 /** The time of the host, in milliseconds since 1970. */
 export const Now = createContext(0);
 
-/** Shows a state. */
 export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }): VNode {
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-/** Shows a part of a view, with a heading. */
 export function Section({ title, children }: { title: string; children: ComponentChildren }): VNode {
   return (
     <section aria-label={title}>
@@ -27,7 +25,6 @@ export function Section({ title, children }: { title: string; children: Componen
   );
 }
 
-/** Shows an error, if there is one. */
 export function Problem({ text = '' }: { text: string | undefined }): VNode | null {
   return text === '' ? null : (
     <p class="notice bad" role="alert">
@@ -70,7 +67,6 @@ export function Fullness({
   );
 }
 
-/** Links to a volume. */
 export function VolumeLink({ name }: { name: string }): VNode {
   return <a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a>;
 }
@@ -93,7 +89,6 @@ export function Few({ items, most = 6 }: { items: readonly VNode[]; most?: numbe
   );
 }
 
-/** Links to several volumes. */
 export function VolumeLinks({ names }: { names: readonly string[] }): VNode {
   return (
     <span class="names">
@@ -131,7 +126,9 @@ export function Command({ words }: { words: readonly string[] }): VNode {
   );
 }
 
-/** A name can come from the label of an image, and root pastes it. So no shell may find a way out of the quotes. */
+/**
+ * Quotes a word for a shell. A name can come from the label of an image, and root pastes the command, so this replaces each character that could break out of the quotes.
+ */
 function forShell(word: string): string {
   return /^[\w@=:,./-]+$/.test(word) ? word : `'${word.replaceAll(/['\\\p{C}]/gu, '?')}'`;
 }

@@ -65,7 +65,6 @@ function textColumn({ title, empty, hint }: ProjectColumn): Column<Row> {
   };
 }
 
-/** Shows the table. */
 export function Projects({ overview: { layout, projectColumns, projects, volumes } }: OverviewProps): VNode {
   const byName = new Map(volumes.map((volume) => [volume.name, volume]));
   const rows = (projects ?? []).map((project) => ({

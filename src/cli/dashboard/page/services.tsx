@@ -33,7 +33,6 @@ const routeColumns: readonly Column<ListedRoute>[] = [
   },
 ];
 
-/** Shows the view. */
 export function Services(): VNode {
   const { value, error } = usePolled<AnswerOf<'GET', '/v1/services'>>(pathOf('services'), EVERY_MS);
   return (

@@ -2,7 +2,6 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
-/** One column. */
 export interface Column<Row> {
   readonly title: string;
   /** The table sorts by this, and searches in it if it is a text. */
@@ -32,7 +31,6 @@ const PAGE_ROWS = 50;
 const SEARCH_FROM_ROWS = 10;
 const collator = new Intl.Collator('en', { numeric: true });
 
-/** Shows the table. */
 export function Table<Row>({ things, rows, columns, keyOf, empty }: TableProps<Row>): VNode {
   const [search, setSearch] = useState('');
   const [order, setOrder] = useState<Order | null>(null);

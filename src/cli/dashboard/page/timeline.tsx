@@ -9,7 +9,6 @@ interface TimelineProps {
   readonly sources: readonly HistorySource[];
 }
 
-/** Shows the timeline. */
 export function Timeline({ volume: { name: volume, historyVersions }, sources }: TimelineProps): VNode {
   // Hooks in a loop are safe here: the sources do not change while the dashboard runs.
   const histories = sources.map((source) => {

@@ -17,7 +17,6 @@ import { State, Used, VolumeAge } from './volumes.js';
 
 const REMOVE: VolumeCommand = { purpose: 'Remove it', words: ['volume', 'rm', VOLUME] };
 
-/** Shows the view. */
 export function VolumeDetails({ name, overview }: OverviewProps & { name: string }): VNode {
   const volume = overview.volumes.find((one) => one.name === name);
   if (!volume)

@@ -16,7 +16,6 @@ export function placeOf({ host = '', pool = '' }: Status): string {
   return host === '' && pool !== '' ? `pool ${pool}` : host;
 }
 
-/** Shows the state of a volume. */
 export function State({ status: { state = 'unknown' } }: VolumeRow): VNode {
   const isChanging = state === 'creating' || state === 'removing';
   return <Badge tone={state === 'ready' ? 'good' : isChanging ? 'busy' : 'bad'}>{state}</Badge>;
@@ -88,14 +87,12 @@ function TimeLeft({ until }: { until: string }): VNode {
   return <>up to {span(Math.max(0, Date.parse(until) - useContext(Now)) / 1000)}</>;
 }
 
-/** Shows the table of the volumes. */
 export function VolumeTable({ overview: { layout, volumes } }: OverviewProps): VNode {
   const columns = [...volumeColumns, ...layout.times.filter(({ isColumn }) => isColumn).map(timeColumn)];
   const empty = 'There are no volumes yet. Create one: docker volume create -d openebs -o size=20G db';
   return <Table things="volumes" rows={volumes} columns={columns} keyOf={({ name }) => name} empty={empty} />;
 }
 
-/** Shows the view. */
 export function Volumes({ overview }: OverviewProps): VNode {
   return (
     <>

@@ -19,7 +19,6 @@ import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './cla
 import { readKeyState, RegistryView } from './view.js';
 import { type KeyWrite, groupWrites } from './write-groups.js';
 
-/** What the backend for etcd needs. */
 export interface EtcdBackendOptions extends StoreBackendOptions {
   readonly state: State;
   /** Identifies this registrator. Unique in the cluster, and the same after a restart. */
@@ -91,8 +90,7 @@ export class EtcdBackend extends StoreBackend {
   }
 
   protected async update(ctx: Ctx, due: readonly string[]): Promise<void> {
-    // A source whose key another owner has taken wants a fallback key instead. It must learn that first, so that the removals below
-    // do not delete a fallback that is still needed.
+    // A source whose key another owner has taken needs its fallback key. Tell it first, so that the removals below do not delete a fallback that is still needed.
     for (const key of due) {
       const wanted = this.wanted.get(key);
       const seen = wanted?.onTaken && this.#view.stateOf(key);
@@ -133,12 +131,14 @@ export class EtcdBackend extends StoreBackend {
     return update;
   }
 
-  /** True if the claim of an earlier process stays as it is. */
+  /** True if the claim of an earlier process must be kept. */
   #keepsFormerClaim(key: string, source: string): boolean {
     return this.wanted.has(key) ? this.isTooEarly(key, source) : this.keeps(source);
   }
 
-  /** Records whether the owners want different values for the key, and tells a source with a fallback whether it has lost. */
+  /**
+   * Records whether the owners want different values for the key, and tells a source with a fallback whether another owner has the key.
+   */
   #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {
     const { owner } = this.#options;
     const others = claims.filter((claim) => claim.owner !== owner);

@@ -23,7 +23,7 @@ import type { StoredClaim, KeyState } from './claims.js';
 interface Known {
   entry: Entry | null;
   marker: Entry | null;
-  /** By their names in shared state. */
+  /** By their keys in shared state. */
   readonly claims: Map<string, Entry>;
 }
 
@@ -153,7 +153,7 @@ export class RegistryView {
     return watched;
   }
 
-  /** Returns the key to which the entry belongs. */
+  /** Stores an entry from a watch, and returns the key to which it belongs. */
   #learn(name: string, entry: Entry | null): string {
     const key = keyOfEntry(name);
     const known = this.#known.get(key) ?? { entry: null, marker: null, claims: new Map<string, Entry>() };

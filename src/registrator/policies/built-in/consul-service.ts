@@ -67,7 +67,7 @@ export function consulEntry(service: RegisteredService, container: CheckedContai
   ];
 }
 
-/** What the container asks for, but its registration does not have. */
+/** Describes what the container asks for, but Consul's registration cannot include. */
 export function whatConsulLacks(
   { checks, attributes }: RegisteredService,
   { scripts }: { scripts: boolean },

@@ -32,7 +32,6 @@ type Config = z.infer<typeof config>;
 
 const DEFAULTS = { balance: 'roundrobin', internalPort: '80', externalPort: '5000' };
 
-/** The built-in policy `loadbalancer`. */
 export const loadbalancer: PolicyDefinition<Config> = {
   name: 'loadbalancer',
   config,
@@ -78,7 +77,7 @@ function entriesAt(address: string, subject: Required<Subject>, given: Config, r
   return { ...(Object.fromEntries(written) as Entries), [`${path}/upstreams/${name}`]: upstream };
 }
 
-/** A function that keeps nothing else in memory, unlike one that is written where it is used. */
+/** Creates the closure here, so that it does not keep the caller's variables in memory. */
 const constant =
   <T>(value: T) =>
   () =>

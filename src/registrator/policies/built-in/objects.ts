@@ -42,7 +42,6 @@ const fields: Readonly<Partial<Record<ObjectKind, readonly (readonly [string, st
   daemon: [['version', 'ServerVersion']],
 };
 
-/** The built-in policy `objects`. */
 export const objects: PolicyDefinition<z.infer<typeof config>> = {
   name: 'objects',
   config,

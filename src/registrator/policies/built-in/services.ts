@@ -98,10 +98,8 @@ const config = z.strictObject({
   ...servingOptions,
 });
 
-/** The configuration of an instance of the policy `services`. */
 export type ServicesConfig = z.infer<typeof config>;
 
-/** The built-in policy `services`. */
 export const services: PolicyDefinition<ServicesConfig> = {
   name: 'services',
   config,

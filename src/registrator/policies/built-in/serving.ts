@@ -153,7 +153,7 @@ export function dnsEntry(name: string, id: string, value: object): [key: string,
   ];
 }
 
-/** A label that clients never ask for by name, so it only has to be unique. */
+/** Returns a DNS label for an ID. Clients never query it, so it only has to be unique. */
 function uniqueLabel(text: string): string {
   return /^[a-z0-9_:]{1,63}$/.test(text) ? text.replaceAll(':', '-') : withHash(text);
 }

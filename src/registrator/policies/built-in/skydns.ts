@@ -12,7 +12,6 @@ const config = z.strictObject({
   ...ttlOption,
 });
 
-/** The built-in policy `skydns`. */
 export const skydns: PolicyDefinition<z.infer<typeof config>> = {
   name: 'skydns',
   config,

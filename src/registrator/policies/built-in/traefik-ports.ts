@@ -1,6 +1,5 @@
 /**
- * Finds where other hosts reach the port that a label for Traefik means. If they do not, there is no substitute: another port may
- * belong to another program, which the label's router does not protect.
+ * Finds the address at which other hosts reach the port in a Traefik label. If they cannot reach it, no other port is used instead: that port may belong to another program, which the label's router does not protect.
  */
 import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
@@ -42,7 +41,7 @@ function networkHolderOf(subject: Subject): Subject {
 /** What decides whether an address in a label of the container works on other hosts. */
 export function networkIdentityOf(subject: Subject, options: PortOptions): NetworkIdentity {
   const holder = networkHolderOf(subject);
-  // All hosts reach the network of the host, also through macvlan, and the one that the option names.
+  // All hosts can reach the host's own network, also through macvlan, and the network that the option names.
   const shared = [subject.node.address, options.ip, addressOn(holder, options.network)];
   const subnets = inspectedNetworksOf(holder)
     .filter((network) => !subnetsOf(network).some((subnet) => shared.some((ip) => isInSubnet(ip, subnet))))
@@ -85,7 +84,7 @@ function namesOf(subject: Subject): string[] {
   return forValue([...addresses, ...plain]);
 }
 
-/** In lower case, and not too many. */
+/** Converts the names to lower case, and limits their number and length. */
 function forValue(names: readonly string[]): string[] {
   const all = names.filter((name) => name !== '' && name.length <= MAX_NAME_CHARS);
   return [...new Set(all.map((name) => name.toLowerCase()))].slice(0, MAX_NAMES);
@@ -129,7 +128,7 @@ function defaultPortOf(subject: Subject, transport: string): number | Unreachabl
   const [lowest] = portsOf(subject, transport);
   if (!lowest)
     return { problem: `the container exposes no ${transport} port: ${SET_LABEL}`, mayBeDummy: true };
-  // Programs in one network often have to leave the ports of their images to each other.
+  // Containers that share a network namespace often cannot use the default ports of their images, so the exposed port may belong to another one.
   if (networkOwnerOf(subject.inspect) !== null)
     return {
       problem: `the container shares the network of another one, so its port is unknown: ${SET_LABEL}`,
@@ -175,7 +174,7 @@ function boundEndpoint(holder: Subject, bindings: PortOfSubject['published'], ho
   return address === '' ? { problem: NO_HOST_ADDRESS } : { address, port: found.port };
 }
 
-/** Like loopback, an address such as 172.17.0.1 means each host itself. */
+/** True for an address such as 172.17.0.1. Like loopback, it means a different machine on each host. */
 function isBridgeGateway(holder: Subject, ip: string): boolean {
   const { address } = holder.node;
   if (ip === '' || ip === address) return false;

@@ -63,15 +63,13 @@ const config = z.strictObject({
   ...servingOptions,
 });
 
-/** The configuration of an instance of the policy `traefik`. */
 export type TraefikConfig = z.infer<typeof config>;
 
-/** Stands in the place of a container's ID in one key that each host has, with or without containers. */
+/** Replaces the container ID in a marker key that each host publishes, even if it has no containers. */
 export const PRESENCE = 'host';
 /** Leaves room for the other fields in the 64 KiB of a value. */
 const MAX_CHARS = 48_000;
 
-/** The built-in policy `traefik`. */
 export const traefik: PolicyDefinition<TraefikConfig> = {
   name: 'traefik',
   config,
@@ -87,7 +85,7 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
 };
 
 /**
- * Reports the labels of a Swarm service as without effect. Only managers see the labels of a Swarm service, and its containers
+ * Reports the labels of a Swarm service as having no effect. Only managers see the labels of a Swarm service, and its containers
  * do not have them.
  */
 function reportSwarmLabels(subject: Subject, given: TraefikConfig, remarks: Remarks): null {

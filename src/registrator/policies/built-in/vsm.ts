@@ -30,7 +30,6 @@ function entryOf({ labels, name, node, container, inspect }: Subject): Record<st
   return { [`${keys.vsms}${encodeURIComponent(volume)}`]: entry };
 }
 
-/** The built-in policy `vsm`. */
 export const vsm: PolicyDefinition<z.infer<typeof config>> = {
   name: 'vsm',
   config,
