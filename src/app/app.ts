@@ -155,7 +155,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
       core.notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
   });
   const services = startServices(ctx, core, plugin.services);
-  const { relieveLostHosts, resize, suspensions } = startOperations(ctx, parts, core, services.kinds);
+  const { takeOverFromLostHosts, resize, suspensions } = startOperations(ctx, parts, core, services.kinds);
   background = startBackground(ctx, {
     plugin,
     host,
@@ -164,7 +164,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     core,
     services,
     suspensions,
-    relieveLostHosts,
+    takeOverFromLostHosts,
   });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.

@@ -1,7 +1,7 @@
 /** Starts the runner with the kinds of operations of the core and of the services. */
 import type { VolumeRouteDeps } from '../admin/routes/volumes.js';
 import type { Ctx } from '../context.js';
-import { relieveLostHosts } from '../operations/lost-hosts.js';
+import { takeOverFromLostHosts } from '../operations/lost-hosts.js';
 import type { OperationKind } from '../operations/operation.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
@@ -16,7 +16,7 @@ export interface RunningOperations {
   readonly suspensions: Suspensions;
   readonly resize: VolumeRouteDeps['resize'];
   /** Returns the names of the volumes whose controller this host has become. */
-  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
+  readonly takeOverFromLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
 /** Runs the operations of this host until the signal aborts. */
@@ -47,8 +47,16 @@ export function startOperations(
   return {
     suspensions,
     resize: (volume, size) => beginResize(ctx, resizing, volume, size),
-    relieveLostHosts: (caller) =>
-      relieveLostHosts(caller, { node, records, liveness, failoverAfterMs, duplicate, operations, kinds }),
+    takeOverFromLostHosts: (caller) =>
+      takeOverFromLostHosts(caller, {
+        node,
+        records,
+        liveness,
+        failoverAfterMs,
+        duplicate,
+        operations,
+        kinds,
+      }),
   };
 }
 

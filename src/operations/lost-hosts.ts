@@ -25,7 +25,7 @@ export interface LostHostsDeps extends Pick<
  * there is nothing to do. Call it regularly.
  * @returns the names of the volumes that this host controls now
  */
-export async function relieveLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<string[]> {
+export async function takeOverFromLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<string[]> {
   const { node, records } = deps;
   if (!records.current || !records.isOfCluster(node) || isDuplicateNode(deps)) return [];
   const own = records.volumes().filter((volume) => isShared(volume) && nextController(deps, volume) === node);

@@ -103,13 +103,13 @@ export class Operations {
   /**
    * Returns the results in the order of their end, and then the unfinished operations in the order of their start.
    * It reads all results, so prefer `running`.
-   * @param mostResults leaves the older ones out
+   * @param maxResults leaves the older ones out
    */
-  async list(ctx: Ctx, mostResults = Infinity): Promise<OperationRecord[]> {
+  async list(ctx: Ctx, maxResults = Infinity): Promise<OperationRecord[]> {
     const entries = oldestFirst((await this.#deps.state.range(ctx, keys.operations)).entries);
     const below = (prefix: string) => entries.filter(({ key }) => key.startsWith(prefix));
     return records.operation.decodeAll([
-      ...below(keys.operationResults).slice(-mostResults),
+      ...below(keys.operationResults).slice(-maxResults),
       ...below(keys.unfinishedOperations),
     ]);
   }

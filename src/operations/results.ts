@@ -14,7 +14,7 @@ import { maxOperations } from '../cluster/state/transaction.js';
 
 const KEEP_MS = 24 * 3_600_000;
 /** Bounds etcd on a very busy cluster: beyond this number, the oldest results expire early. Children do not count. */
-const MOST_RESULTS = 1000;
+const MAX_RESULTS = 1000;
 const SWEEP_MS = 10 * 60_000;
 
 export class ResultExpiry {
@@ -55,6 +55,6 @@ export class ResultExpiry {
         return parent === undefined || !exists(parent.id);
       })
       .map(({ key }) => key)
-      .filter((key, index) => index >= MOST_RESULTS || isOld(key));
+      .filter((key, index) => index >= MAX_RESULTS || isOld(key));
   }
 }

@@ -4,7 +4,7 @@ import { backoffMs } from '../lib/retry.js';
 import type { Retry, RunningOperation } from './operation.js';
 
 /** What follows a failure. */
-export interface Verdict {
+export interface RetryDecision {
   /** What users read. */
   readonly message: string;
   readonly isFinal: boolean;
@@ -48,7 +48,7 @@ export class Attempts {
     if (doneBytes > this.#doneBytes) [this.#doneBytes, this.#failingSinceMs] = [doneBytes, null];
   }
 
-  async judge(error: AppError, operation: RunningOperation<unknown>): Promise<Verdict> {
+  async judge(error: AppError, operation: RunningOperation<unknown>): Promise<RetryDecision> {
     const retry = this.#retry;
     const { message } = error;
     if (!(await (retry.on?.(error, operation) ?? isTemporary(error)))) return { message, isFinal: true };
@@ -67,6 +67,6 @@ export class Attempts {
 }
 
 /** For an error of the runner's own work, to which no `retry` applies. */
-export function defaultVerdict(reason: unknown): Verdict {
+export function defaultDecision(reason: unknown): RetryDecision {
   return { message: AppError.from(reason).message, isFinal: !isTemporary(reason) };
 }

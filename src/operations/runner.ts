@@ -36,7 +36,7 @@ import {
   type RunningOperation,
 } from './operation.js';
 import type { Operations } from './operations.js';
-import { Attempts, defaultVerdict, type Verdict } from './retries.js';
+import { Attempts, defaultDecision, type RetryDecision } from './retries.js';
 import { OperationContainers } from './suspension/operation-containers.js';
 import type { Suspensions } from './suspension/suspensions.js';
 import type { LinkCalls } from '../cluster/link/link.js';
@@ -101,7 +101,7 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
 class RetryLater extends Error {
   readonly pauseMs: number | undefined;
 
-  constructor({ message, pauseMs }: Omit<Verdict, 'isFinal'>) {
+  constructor({ message, pauseMs }: Omit<RetryDecision, 'isFinal'>) {
     super(message);
     this.pauseMs = pauseMs;
   }
@@ -227,17 +227,17 @@ class Run {
         const attempts = this.#attempts;
         attempts.begin(kind.name, entered.attempts);
         await failPoint(`before ${kind.name}: ${step.name}`);
-        const verdict = await this.#withProgress(life, () => step.run(ctx, running)).then(
+        const decision = await this.#withProgress(life, () => step.run(ctx, running)).then(
           () => null,
           (reason: unknown) => attempts.judge(AppError.from(reason), running),
         );
         // Not awaited, so that the catch clause below does not treat its rejection as a failure of the step.
-        if (verdict) return this.#recordFailure(life, verdict);
+        if (decision) return this.#recordFailure(life, decision);
         await failPoint(`after ${kind.name}: ${step.name}`);
       }
     } catch (reason) {
       life.signal.throwIfAborted();
-      return this.#recordFailure(life, defaultVerdict(reason));
+      return this.#recordFailure(life, defaultDecision(reason));
     }
     return this.#change(life, (now) =>
       isAdvancing(now) ? { ...now, ending: 'succeeded', canCancel: false } : now,
@@ -245,13 +245,13 @@ class Run {
   }
 
   /** Rejects if the step is to be retried. */
-  async #recordFailure(ctx: Ctx, verdict: Verdict): Promise<OperationRecord> {
+  async #recordFailure(ctx: Ctx, decision: RetryDecision): Promise<OperationRecord> {
     ctx.signal.throwIfAborted();
-    const { message: error, isFinal } = verdict;
+    const { message: error, isFinal } = decision;
     const operation = await this.#change(ctx, (now) =>
       isAdvancing(now) ? { ...now, error, ending: isFinal ? 'failed' : null } : now,
     );
-    if (isAdvancing(operation)) throw new RetryLater(verdict);
+    if (isAdvancing(operation)) throw new RetryLater(decision);
     return operation;
   }
 

@@ -37,13 +37,13 @@ export interface DueRun {
    */
   readonly settings: string;
   /** A run that throws has `failed`. */
-  run(ctx: Ctx, attempt: Attempt): Promise<Outcome>;
+  run(ctx: Ctx, attempt: ScheduledAttempt): Promise<Outcome>;
 }
 
 /** `postponed`: the run could not begin, and the check of the next minute tries again. */
 export type Outcome = 'done' | 'failed' | 'postponed';
 
-export interface Attempt {
+export interface ScheduledAttempt {
   /** How many runs before this one have failed in a row. */
   readonly failures: number;
   /** Applies the backoff to another subject that was part of this run. */
@@ -71,7 +71,7 @@ export function startSchedules(ctx: Ctx, deps: ScheduleQueueDeps, schedules: rea
 }
 
 /** What a subject was last due for. */
-interface Occasion {
+interface DueState {
   readonly settings: string;
   readonly periodNumber: number;
   isDone: boolean;
@@ -84,7 +84,7 @@ export class ScheduleQueue {
   readonly #schedule: Schedule;
   readonly #queue: WorkQueue;
   /** By subject. */
-  readonly #occasions = new Map<string, Occasion>();
+  readonly #dueStates = new Map<string, DueState>();
 
   constructor(ctx: Ctx, deps: ScheduleQueueDeps, schedule: Schedule) {
     const { what, slotMs, maxPauseMs = SCHEDULE_BACKOFF.maxMs } = schedule;
@@ -107,7 +107,7 @@ export class ScheduleQueue {
     const subjects = new Set(this.#schedule.subjects());
     // Keeps running subjects: a run changes what is due, and forgetting its subject would lose its failure.
     const { running } = this.#queue;
-    for (const known of this.#occasions.keys())
+    for (const known of this.#dueStates.keys())
       if (!subjects.has(known) && !running.has(known)) this.#forget(known);
     const due = [...subjects].filter((subject) => !running.has(subject) && this.#needsRun(subject));
     for (const subject of due) this.#queue.add(subject);
@@ -119,25 +119,25 @@ export class ScheduleQueue {
   }
 
   #needsRun(subject: string): boolean {
-    const last = this.#occasions.get(subject);
+    const last = this.#dueStates.get(subject);
     const due = this.#schedule.dueRun(subject);
     if (due?.settings !== last?.settings) this.#forget(subject);
     if (due === null) return false;
-    const occasion = this.#noteOccasion(subject, due);
-    return occasion !== last || (!occasion.isDone && !this.#queue.has(subject));
+    const dueState = this.#noteDueState(subject, due);
+    return dueState !== last || (!dueState.isDone && !this.#queue.has(subject));
   }
 
   #forget(subject: string): void {
     this.#queue.remove(subject);
-    this.#occasions.delete(subject);
+    this.#dueStates.delete(subject);
   }
 
   /** Returns the same object until the settings or the period change. */
-  #noteOccasion(subject: string, { period, settings }: DueRun): Occasion {
-    const last = this.#occasions.get(subject);
+  #noteDueState(subject: string, { period, settings }: DueRun): DueState {
+    const last = this.#dueStates.get(subject);
     const now = { settings, periodNumber: periodNumber(period, new Date()), isDone: false };
     if (last?.settings === settings && last.periodNumber === now.periodNumber) return last;
-    this.#occasions.set(subject, now);
+    this.#dueStates.set(subject, now);
     return now;
   }
 
@@ -145,14 +145,14 @@ export class ScheduleQueue {
     // The records may have changed while earlier subjects ran.
     const due = this.#trustsRecords() ? this.#schedule.dueRun(subject) : null;
     if (due === null) return null;
-    const occasion = this.#noteOccasion(subject, due);
+    const dueState = this.#noteDueState(subject, due);
     const outcome = await due.run(this.#ctx, {
       failures: this.#queue.retriesOf(subject)?.count ?? 0,
       failAlso: (other) => {
-        if (this.#occasions.has(other)) this.#queue.retryLater(other);
+        if (this.#dueStates.has(other)) this.#queue.retryLater(other);
       },
     });
-    occasion.isDone = outcome === 'done';
+    dueState.isDone = outcome === 'done';
     return outcome === 'failed' ? 'retry' : null;
   }
 }

@@ -40,7 +40,7 @@ export interface VolumeUsersDeps extends Pick<VolumeDeps, 'records' | 'liveness'
 }
 
 /** What an operation does about containers that use its volumes. */
-export interface Takeover {
+export interface TakeVolumesOptions {
   /** True: stops them. False: fails with their names. */
   readonly restart: boolean;
   /** False if the user's command has no option `--restart`, so that no error may recommend it. */
@@ -58,7 +58,7 @@ const POLL_MS = 200;
 /** Releasing a volume first flushes the page cache, and a lost host keeps its volumes for FAILOVER_AFTER. */
 const RELEASE_MS = 120_000;
 /** More rounds mean that a program keeps starting containers. */
-const MOST_STOPS = 5;
+const MAX_STOPS = 5;
 
 /** Works on any host. */
 export class VolumeUsers {
@@ -80,15 +80,19 @@ export class VolumeUsers {
    * Resolves when the operation holds its volumes exclusively. Also handles containers that start meanwhile.
    * @throws `in_use`
    */
-  async takeVolumes(ctx: Ctx, operation: RunningOperation<unknown>, takeover: Takeover): Promise<void> {
-    const { restart, offersRestart = true } = takeover;
+  async takeVolumes(
+    ctx: Ctx,
+    operation: RunningOperation<unknown>,
+    options: TakeVolumesOptions,
+  ): Promise<void> {
+    const { restart, offersRestart = true } = options;
     let stops = 0;
     let deadline = performance.now() + RELEASE_MS;
     for (;;) {
       const volumes = await this.#fetch(ctx, operation);
       const found = await this.#find(ctx, volumes);
       for (const users of found)
-        this.#rejectUnlessStoppable(users, restart && stops < MOST_STOPS, offersRestart && !restart);
+        this.#rejectUnlessStoppable(users, restart && stops < MAX_STOPS, offersRestart && !restart);
       for (const { node, volumes: names } of found)
         await operation.containers.suspendUsers(ctx, node, { volumes: names });
       if (found.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];

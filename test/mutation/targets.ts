@@ -36,7 +36,7 @@ export const TARGETS: readonly Target[] = [
     sources: ['volumes/trash/{demand,expiry,purges,tidying,trash,trash-service}.ts'],
     tests: ['unit/volumes/trash', 'unit/volumes/shared-pool', 'unit/volumes/space/balloons'],
   },
-  { sources: ['services/moves/{departures,move,remains}.ts'], tests: ['unit/services/moves'] },
+  { sources: ['services/moves/{leftovers,move,sender}.ts'], tests: ['unit/services/moves'] },
   { sources: ['services/imports/{import-kind,originals}.ts'], tests: ['unit/services/imports'] },
   {
     sources: ['services/snapshots/{attempt,rollback,schedules}.ts', 'operations/rollback-replicas.ts'],

@@ -23,7 +23,7 @@ export interface BackgroundParts {
   readonly core: Core;
   readonly services: Services;
   readonly suspensions: Suspensions;
-  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
+  readonly takeOverFromLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
 export interface Background {
@@ -90,7 +90,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     pools: volumes.poolService,
     ceph: volumes.ceph,
     trash: volumes.trash,
-    relieveLostHosts: parts.relieveLostHosts,
+    takeOverFromLostHosts: parts.takeOverFromLostHosts,
     hasSharedPools: () => cluster.records.cephPools.all().length > 0,
     probeCluster: createClusterProbe(ctx, probeDepsOf(parts, clustering)),
     ownEvents: parts.core.events,

@@ -45,7 +45,7 @@ export interface VolumeTasksDeps {
   readonly trash: Trash;
   readonly services: Services;
   readonly hasSharedPools: () => boolean;
-  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
+  readonly takeOverFromLostHosts: (ctx: Ctx) => Promise<string[]>;
   readonly hidden: HiddenVolumes;
   readonly scheduler: Scheduler;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
@@ -132,14 +132,14 @@ export class VolumeTasks {
     return [
       // Each volume has a time limit of its own.
       { name: 'volumes', run: () => upkeep.reconcile(this.#ctx, 'changed') },
-      { name: 'lostHosts', run: (ctx) => this.#relieveLostHosts(ctx) },
+      { name: 'lostHosts', run: (ctx) => this.#takeOverFromLostHosts(ctx) },
       { name: 'scheduler', run: (ctx) => scheduler.check(ctx) },
     ];
   }
 
-  async #relieveLostHosts(ctx: Ctx): Promise<void> {
-    const { relieveLostHosts, upkeep } = this.#deps;
-    for (const name of await relieveLostHosts(ctx)) upkeep.changes.note(name);
+  async #takeOverFromLostHosts(ctx: Ctx): Promise<void> {
+    const { takeOverFromLostHosts, upkeep } = this.#deps;
+    for (const name of await takeOverFromLostHosts(ctx)) upkeep.changes.note(name);
   }
 
   /** These have a loop of their own, because they wait for a shared pool that is down. */

@@ -16,7 +16,7 @@ export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
 /** A prune needs less time than this for one container. */
 const GAP_MS = 10_000;
 /** Limits the wait for a gap. On a busy host, unrelated removals may never pause for that long. */
-const LONGEST_PRUNE_MS = 60_000;
+const MAX_PRUNE_MS = 60_000;
 
 const NUMBER_LABEL = 'com.docker.compose.container-number';
 
@@ -42,8 +42,7 @@ export function removerOf(container: SavedContainer, events: readonly DockerEven
     if (is(event, 'container prune')) return 'prune';
     // That is `compose down`: `system prune` has finished with the containers before it removes a network.
     if (is(event, 'network destroy') && networks.includes(event.attributes['name'] ?? '')) return 'user';
-    if (is(event, 'container destroy'))
-      endMs = Math.min(msOf(event) + GAP_MS, msOf(removal) + LONGEST_PRUNE_MS);
+    if (is(event, 'container destroy')) endMs = Math.min(msOf(event) + GAP_MS, msOf(removal) + MAX_PRUNE_MS);
   }
   return nowMs > endMs ? 'user' : 'undecided';
 }

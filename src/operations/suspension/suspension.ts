@@ -68,9 +68,9 @@ export interface Resumption {
 }
 
 /** A container that starts much later would surprise its user, who may have moved its service meanwhile. */
-const MOST_FAILED_STARTS = 60;
+const MAX_FAILED_STARTS = 60;
 /** A prune can also remove what the plugin has just created. */
-const MOST_PRUNED_STARTS = 5;
+const MAX_PRUNED_STARTS = 5;
 const UNDECIDED_POLL_MS = 200;
 const FETCH_MS = 3000;
 
@@ -121,7 +121,7 @@ export class Suspension {
     const { engine, pins } = this.#deps;
     const before = this.#record;
     const added = containers.map((container): SuspendedContainer => {
-      const known: SuspendedContainer = this.#find(container) ?? { ...AT_FIRST, ...container };
+      const known: SuspendedContainer = this.#find(container) ?? { ...INITIAL_STATE, ...container };
       return {
         ...known,
         wasRunning: known.wasRunning || container.wasRunning,
@@ -182,7 +182,7 @@ export class Suspension {
     networks: readonly SavedNetwork[],
   ): Promise<void> {
     const containers = successors.map((one): SuspendedContainer => {
-      return { ...AT_FIRST, ...this.#find(one), ...one, state: 'toCreate' };
+      return { ...INITIAL_STATE, ...this.#find(one), ...one, state: 'toCreate' };
     });
     const known = [...this.#record.networks, ...networks];
     await this.#commit({ containers, networks: await this.#withNetworksOf(ctx, containers, known) });
@@ -220,7 +220,7 @@ export class Suspension {
       if (remover === 'undecided') undecided.push(container);
       else if (remover === 'user') {
         await this.#change(ctx, container, { state: 'removed' });
-        await this.#tell(
+        await this.#reportNote(
           ctx,
           name,
           'drop',
@@ -384,7 +384,7 @@ export class Suspension {
       return { ...one, spec: withNewIds(one.spec, newIds) };
     });
     await this.#update(ctx, { containers });
-    if (container.isPruned) await this.#tell(ctx, name, 'recreate', describeRecreation(name));
+    if (container.isPruned) await this.#reportNote(ctx, name, 'recreate', describeRecreation(name));
   }
 
   async #noteFailure(
@@ -404,10 +404,10 @@ export class Suspension {
     );
     const text = `container ${name} does not run: ${err.message.trim()}`;
     const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
-    if (isPruned && failedStarts < MOST_PRUNED_STARTS) return;
+    if (isPruned && failedStarts < MAX_PRUNED_STARTS) return;
     // A volume, another container or the engine itself may be available a moment later.
     const mayPass = failureOf(err.message) !== null || err.code === 'unavailable';
-    if (!mayPass || failedStarts >= MOST_FAILED_STARTS) {
+    if (!mayPass || failedStarts >= MAX_FAILED_STARTS) {
       const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
       return this.#giveUp(ctx, container, `${text}. ${remedy}`);
     }
@@ -428,7 +428,7 @@ export class Suspension {
     await this.#change(ctx, container, { problem });
   }
 
-  async #tell(ctx: Ctx, container: string, action: string, note: string): Promise<void> {
+  async #reportNote(ctx: Ctx, container: string, action: string, note: string): Promise<void> {
     ctx.log.warn({ operation: this.#operation, container }, note);
     this.#noteEvent(container, action, note);
     await this.#update(ctx, { notes: [...new Set([...this.#record.notes, note])] });
@@ -488,7 +488,7 @@ export class Suspension {
   }
 }
 
-const AT_FIRST = {
+const INITIAL_STATE = {
   state: 'kept',
   isPruned: false,
   isRestartOff: false,

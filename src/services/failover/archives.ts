@@ -21,7 +21,7 @@ export async function textIn(archive: Buffer | undefined): Promise<string | unde
 }
 
 /** True if the whole has each file and link of the part, with the same content. */
-export async function isPartOf(part: Buffer, whole: Buffer): Promise<boolean> {
+export async function isArchiveSubset(part: Buffer, whole: Buffer): Promise<boolean> {
   const all = await readFilesAndLinks(whole, 'latin1');
   const entries = await readFilesAndLinks(part, 'latin1');
   return entries.every((entry) => all.some((one) => isDeepStrictEqual(one, entry)));

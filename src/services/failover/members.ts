@@ -7,7 +7,7 @@ import { inspectMembers } from '../projects/observation.js';
 import { containerNameOf } from './records.js';
 
 /** Inspects them on this host, the oldest first. `saveContainer` and `inDependencyOrder` prepare them for `stopContainers`. */
-export async function membersOf(
+export async function inspectContainersOf(
   ctx: Ctx,
   deps: Pick<ProjectDeps, 'engine' | 'records'>,
   name: string,

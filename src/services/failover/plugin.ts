@@ -84,7 +84,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       routes: failoverRoutes(() => ({ host: core.records.nodeName(node), failovers: protection.views() })),
       problems: () => takeovers.problems(),
       onDockerEvent(item) {
-        protection.hear(item);
+        protection.onEvent(item);
       },
       close: () => takeovers.close(),
     };

@@ -11,7 +11,7 @@ import { syncCopies } from '../projects/sending/routes.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import type { FailoverRecord } from './failover-record.js';
-import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
+import { digestOf, isArchiveSubset, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
 import type { StandbyBundle } from './bundles.js';
 import { titleOf } from './records.js';
@@ -102,7 +102,7 @@ async function mustPlace(
   if (present && (await digestOf(present)) === (await digestOf(archive))) return false;
   // Another project may have created the directory with some of the files. Completes it only in the first
   // attempt: later, a user may have deleted files on purpose.
-  if (present && placed === undefined && (await isPartOf(present, archive))) return true;
+  if (present && placed === undefined && (await isArchiveSubset(present, archive))) return true;
   if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names))) return true;
   ctx.log.warn(
     { project: titleOf(name), path },

@@ -30,7 +30,7 @@ export interface FoundDirectory {
 }
 
 /** The directory that a copy or a comparison reads. */
-export interface Origin {
+export interface CopySource {
   readonly directory: string;
   /** The identity that `inspect` has returned. */
   readonly identity: string;
@@ -39,8 +39,8 @@ export interface Origin {
 }
 
 /** An original, and the path of its copy on the host. */
-export interface Copying {
-  readonly from: Origin;
+export interface CopyPair {
+  readonly from: CopySource;
   readonly to: string;
 }
 
@@ -59,15 +59,15 @@ export type Equality = 'times' | 'contents';
  */
 export interface Directories {
   /** Returns null if the directory does not exist. */
-  look(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
+  inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
   measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
   /**
    * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes, holes, and the files of mounts below it. Files may change meanwhile.
    * @throws `no_space`
    */
-  copy(ctx: Ctx, pair: Copying, equality: Equality, progress: (share: number) => void): Promise<void>;
+  copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
-  compare(ctx: Ctx, pair: Copying, equality: Equality): Promise<string | null>;
+  compare(ctx: Ctx, pair: CopyPair, equality: Equality): Promise<string | null>;
   /** Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not exist. */
   setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. Replaces an empty `from`. */
@@ -127,7 +127,7 @@ const PUT_BACK = `${EXISTS}
 const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n 's,^/from/,,p' | sort -u`;
 /** Uses the type of the file system instead of the device number, which can change with each boot. */
 const IDENTITY = `"$(stat -f -c %t /from) $(stat -c %i-%.9W /from) $(${MOUNTS} | cksum)"`;
-const LOOK = `echo ${IDENTITY}; ls -AU /from | head -c 1 | wc -c; ${MOUNTS}`;
+const INSPECT = `echo ${IDENTITY}; ls -AU /from | head -c 1 | wc -c; ${MOUNTS}`;
 /** An exit code that rsync does not use. */
 const OTHER_DIRECTORY = 90;
 /**
@@ -147,11 +147,11 @@ export class JobDirectories implements Directories {
     this.#name = `import-${operation}`;
   }
 
-  async look(ctx: Ctx, directory: string): Promise<FoundDirectory | null> {
+  async inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null> {
     const lines: string[] = [];
     try {
       const end = await this.#run(ctx, {
-        command: ['sh', '-ec', LOOK],
+        command: ['sh', '-ec', INSPECT],
         mounts: [{ source: directory, target: '/from', isReadOnly: true }],
         capabilities: ['DAC_OVERRIDE'],
         onLine: (line) => lines.push(line),
@@ -179,7 +179,7 @@ export class JobDirectories implements Directories {
     return { bytes, files };
   }
 
-  async copy(ctx: Ctx, pair: Copying, equality: Equality, progress: (share: number) => void): Promise<void> {
+  async copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void> {
     const { directory } = pair.from;
     if (pair.to.startsWith(path.join(directory, '/')))
       throw new AppError('conflict', `${directory} contains the new volume: import a directory below it`);
@@ -198,7 +198,7 @@ export class JobDirectories implements Directories {
     throw failure(`cannot copy ${directory}`, end);
   }
 
-  async compare(ctx: Ctx, pair: Copying, equality: Equality): Promise<string | null> {
+  async compare(ctx: Ctx, pair: CopyPair, equality: Equality): Promise<string | null> {
     const differing: string[] = [];
     const end = await this.#runIfSame(ctx, pair.from, {
       // With %i, rsync also names files of which only an attribute differs.
@@ -240,7 +240,7 @@ export class JobDirectories implements Directories {
     });
   }
 
-  async #runIfSame(ctx: Ctx, { directory, identity }: Origin, job: Omit<Job, 'name'>): Promise<JobEnd> {
+  async #runIfSame(ctx: Ctx, { directory, identity }: CopySource, job: Omit<Job, 'name'>): Promise<JobEnd> {
     const command = ['sh', '-c', IF_SAME, 'import', identity, ...job.command];
     const end = await this.#run(ctx, { ...job, command });
     if (end.code === OTHER_DIRECTORY)
@@ -253,7 +253,7 @@ export class JobDirectories implements Directories {
   }
 }
 
-function mountsOf({ from, to }: Copying, isReadOnly: boolean): JobMount[] {
+function mountsOf({ from, to }: CopyPair, isReadOnly: boolean): JobMount[] {
   const mounts: JobMount[] = [
     { source: from.directory, target: '/from', isReadOnly: true },
     { source: to, target: '/to', isReadOnly },

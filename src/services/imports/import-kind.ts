@@ -29,7 +29,7 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import { poolOf } from '../../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
-import type { Copying, Directories, Equality } from './directories.js';
+import type { CopyPair, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, ImportUsers, localNames } from './users.js';
@@ -40,7 +40,7 @@ const HALFWAY =
   'its import has not finished, so its files may be in a volume NAME-original: see "docker volume ls"';
 const UNVERIFIED = 'the original of its data was removed during an import, and the copy was not compared';
 /** Leaves room for a suffix in the name of a volume. */
-const LONGEST_PREFIX = 200;
+const MAX_PREFIX_LENGTH = 200;
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
@@ -257,7 +257,7 @@ class Import {
   }
 
   #unverifiedNameOf(name: string): string {
-    return `${name.slice(0, LONGEST_PREFIX)}-unverified-${this.#operation.id}`;
+    return `${name.slice(0, MAX_PREFIX_LENGTH)}-unverified-${this.#operation.id}`;
   }
 
   #describeUnverified(name: string): string {
@@ -277,7 +277,7 @@ class Import {
   async #identify(ctx: Ctx): Promise<void> {
     const identities: string[] = [];
     for (const { directory, local, name } of this.#sources) {
-      const found = await this.#directories.look(ctx, directory);
+      const found = await this.#directories.inspect(ctx, directory);
       if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
       // Rejects nested mounts: removing the original would delete their files, and a non-recursive bind hides
       // them from containers.
@@ -302,7 +302,7 @@ class Import {
     const progress = (share: number) => {
       this.#operation.reportProgress(Math.round(share * bytes), bytes);
     };
-    const copy = (pair: Copying) => this.#directories.copy(ctx, pair, equality, progress);
+    const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
     await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
       if (!hasCode(cause, 'no_space')) throw cause;
       const text =
@@ -321,7 +321,7 @@ class Import {
     ctx: Ctx,
     source: Source,
     directory: string,
-    work: (pair: Copying) => Promise<Result>,
+    work: (pair: CopyPair) => Promise<Result>,
   ): Promise<Result> {
     return this.#deps.populator.write(ctx, this.#populationOf(source), (to) =>
       this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),

@@ -10,7 +10,7 @@ import type { Volume } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ImportDeps } from './deps.js';
-import type { Directories, Origin } from './directories.js';
+import type { Directories, CopySource } from './directories.js';
 import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
@@ -59,7 +59,7 @@ export class Originals {
     ctx: Ctx,
     original: Original,
     directory: string,
-    work: (from: Origin) => Promise<Result>,
+    work: (from: CopySource) => Promise<Result>,
   ): Promise<Result> {
     const { identity, keptAs, name } = original;
     const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
@@ -170,11 +170,11 @@ export class Originals {
   }
 
   async #isAt(ctx: Ctx, { identity }: Original, directory: string): Promise<boolean> {
-    return (await this.#directories.look(ctx, directory))?.identity === identity;
+    return (await this.#directories.inspect(ctx, directory))?.identity === identity;
   }
 
   async #hasFiles(ctx: Ctx, directory: string): Promise<boolean> {
-    return (await this.#directories.look(ctx, directory))?.isEmpty === false;
+    return (await this.#directories.inspect(ctx, directory))?.isEmpty === false;
   }
 
   async #find(ctx: Ctx, name: string): Promise<Volume | undefined> {

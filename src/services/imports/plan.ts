@@ -56,7 +56,7 @@ const GIB = 2 ** 30;
 const BYTES_PER_FILE = 16_384;
 /** rsync writes a changed file beside its first copy, and the file system needs room for itself. */
 const ROOM_FACTOR = 2.5;
-const LONGEST_NAME = 240;
+const MAX_NAME_LENGTH = 240;
 
 /**
  * Checks that the options fit an import.
@@ -127,7 +127,7 @@ export function boundDirectoryOf({ Options: { device, o = '' } }: Volume): strin
 /** Returns the name with a suffix, and with a number if Docker has such a volume already. */
 export function freeName(name: string, suffix: string, all: readonly Volume[]): string {
   const taken = new Set(all.map((one) => one.Name));
-  const first = `${name.slice(0, LONGEST_NAME)}-${suffix}`;
+  const first = `${name.slice(0, MAX_NAME_LENGTH)}-${suffix}`;
   let kept = first;
   for (let number = 2; taken.has(kept); number += 1) kept = `${first}-${String(number)}`;
   return kept;
@@ -143,8 +143,8 @@ export function chooseSize(
   given: string | undefined,
   defaultBytes: number,
 ): string {
-  const roomy = Math.ceil(Math.max(ROOM_FACTOR * bytes, 2 * files * BYTES_PER_FILE) / GIB) * GIB;
-  if (given === undefined) return String(Math.max(roomy, defaultBytes));
+  const suggestedBytes = Math.ceil(Math.max(ROOM_FACTOR * bytes, 2 * files * BYTES_PER_FILE) / GIB) * GIB;
+  if (given === undefined) return String(Math.max(suggestedBytes, defaultBytes));
   if ((parseSize(given) ?? 0) > bytes) return given;
   const text = `the files for volume ${name} take ${formatSize(bytes)}: choose a larger size, or leave the option out`;
   throw new AppError('invalid_argument', text);

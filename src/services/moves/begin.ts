@@ -13,7 +13,7 @@ import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import { type MoveParameters, moveShape } from './move.js';
 import { MOVE, type MoveRequest } from './moves.js';
-import { settleRoute } from './remains.js';
+import { settleRoute } from './leftovers.js';
 import type { MoveDeps } from './deps.js';
 import type { OperationKind } from '../../operations/operation.js';
 
@@ -25,7 +25,7 @@ interface RequestedPlace {
 }
 
 /** The two sides of a move. */
-interface Way {
+interface Endpoints {
   readonly from: Place;
   readonly to: Place;
 }
@@ -47,9 +47,9 @@ export async function beginMove(
   if (running !== undefined) return running;
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
-  const way = await chooseWay(ctx, deps, volume, requested);
-  if (way === null) return null;
-  const { from, to } = way;
+  const endpoints = await chooseEndpoints(ctx, deps, volume, requested);
+  if (endpoints === null) return null;
+  const { from, to } = endpoints;
   if (parent?.step === undefined) await users.check(ctx, [volume], restart);
   const parameters = { from, to, restart };
   return operations.begin(ctx, kind, {
@@ -62,15 +62,15 @@ export async function beginMove(
 }
 
 /** Returns null if the volume is there already. */
-async function chooseWay(
+async function chooseEndpoints(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
   requested: RequestedPlace,
-): Promise<Way | null> {
+): Promise<Endpoints | null> {
   const { node: host, pool: present } = activeReplica(volume);
   if (host === null || !deps.pools.of(requested.pool ?? present).hasHost)
-    return chooseSharedWay(ctx, deps, volume, requested);
+    return chooseSharedEndpoints(ctx, deps, volume, requested);
   const from = { node: host, pool: present };
   const { node, pool } = completePlace(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
@@ -86,12 +86,12 @@ function completePlace({ node, pool }: RequestedPlace, from: Place): RequestedPl
 }
 
 /** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
-async function chooseSharedWay(
+async function chooseSharedEndpoints(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
   requested: RequestedPlace,
-): Promise<Way | null> {
+): Promise<Endpoints | null> {
   const { id, name } = volume;
   const { pool: present } = activeReplica(volume);
   const { pool } = requested;
@@ -110,15 +110,15 @@ async function chooseSharedWay(
         pool,
       });
   rejectIfUnavailable(deps, name, node);
-  const way = {
+  const endpoints = {
     from: { node, pool: present, isShared: isShared(volume) },
     to: { node, pool, isShared: isEntering },
   };
   // Checks that the host reaches the shared pools. Otherwise the move would wait for them while it blocks the
   // volume.
-  for (const place of [way.from, way.to].filter((one) => one.isShared))
+  for (const place of [endpoints.from, endpoints.to].filter((one) => one.isShared))
     await deps.link.request(ctx, node, settleRoute, { id, name, pool: place.pool });
-  return way;
+  return endpoints;
 }
 
 function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedPlace): void {

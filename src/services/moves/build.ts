@@ -2,26 +2,26 @@
 import type { Ctx } from '../../context.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { beginMove } from './begin.js';
-import { Departures } from './departures.js';
+import { MoveSender } from './sender.js';
 import type { MoveDeps } from './deps.js';
 import { serveFlushes } from './flush.js';
 import { moveKind } from './move.js';
 import type { Moves } from './moves.js';
 import { servePasses } from './receiver.js';
-import { MoveRemains } from './remains.js';
+import { MoveLeftovers } from './leftovers.js';
 
 export interface StartedMoves extends Moves {
   /** For the runner. */
   readonly kind: OperationKind;
-  readonly remains: Pick<MoveRemains, 'tidy'>;
+  readonly leftovers: Pick<MoveLeftovers, 'tidy'>;
 }
 
 /** Serves other hosts and watches the records until `life` aborts. */
 export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
-  const remains = new MoveRemains(deps);
-  remains.follow(life);
-  servePasses(life, deps, remains);
+  const leftovers = new MoveLeftovers(deps);
+  leftovers.follow(life);
+  servePasses(life, deps, leftovers);
   serveFlushes(life, deps);
-  const kind = moveKind(deps, new Departures(deps));
-  return { begin: (ctx, request) => beginMove(ctx, deps, kind, request), kind, remains };
+  const kind = moveKind(deps, new MoveSender(deps));
+  return { begin: (ctx, request) => beginMove(ctx, deps, kind, request), kind, leftovers };
 }

@@ -62,7 +62,7 @@ const DRAIN = 'drain';
  */
 const ROUNDS = 2;
 /** The error must fit into a record. */
-const MOST_REASONS = 20;
+const MAX_REASONS = 20;
 
 const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
@@ -77,7 +77,7 @@ function drainKind(deps: DrainDeps): OperationKind<Parameters> {
     name: DRAIN,
     isForAnyHost: true,
     parameters: parametersShape,
-    steps: [{ name: 'moving the volumes', run: (ctx, drain) => new Emptying(deps, drain).run(ctx) }],
+    steps: [{ name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(deps, drain).run(ctx) }],
     awaitsChildrenItself: true,
     async undo(ctx, drain) {
       // A move that can no longer be canceled may be waiting for a host that is lost.
@@ -137,7 +137,7 @@ interface Obstacle {
 }
 
 /** One attempt to move all volumes of this host. */
-class Emptying {
+class DrainAttempt {
   readonly #deps: DrainDeps;
   readonly #drain: Drain;
   /** This field and the next have volume IDs as keys. */
@@ -243,20 +243,20 @@ class Emptying {
     return [...this.#obstacles]
       .filter(([id, { isRefusal }]) => !isRefusal && !left.some((volume) => volume.id === id))
       .map(([, { reason }]) => reason)
-      .slice(0, MOST_REASONS);
+      .slice(0, MAX_REASONS);
   }
 
   #describeLeft(left: readonly VolumeRecord[]): string[] {
     if (left.length === 0) return [];
     const { node, records } = this.#deps;
-    const lines = left.slice(0, MOST_REASONS).map((volume) => {
+    const lines = left.slice(0, MAX_REASONS).map((volume) => {
       const otherwise = isStoredOn(volume, node)
         ? 'it has come to the host meanwhile'
         : 'its new host has not accepted the data';
       const reason = this.#obstacles.get(volume.id)?.reason ?? otherwise;
       return `  ${volume.name}: ${reason.replaceAll('\n', '\n  ')}`;
     });
-    const more = left.length > MOST_REASONS ? [`  and ${String(left.length - MOST_REASONS)} more`] : [];
+    const more = left.length > MAX_REASONS ? [`  and ${String(left.length - MAX_REASONS)} more`] : [];
     const head = `host ${records.nodeName(node)} still stores these volumes. Remove the causes, and repeat the command:`;
     return [head, ...lines, ...more];
   }

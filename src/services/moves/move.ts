@@ -5,7 +5,7 @@
  *
  * INVARIANTS
  * - Until the switch, a failure or a cancellation leaves the volume as it was.
- * - If the new host cannot accept the data, the old one takes the volume back (remains.ts).
+ * - If the new host cannot accept the data, the old one takes the volume back (leftovers.ts).
  */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
@@ -22,10 +22,10 @@ import {
 } from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, withController } from '../../volumes/records/volume.js';
-import { type Departure, type Departures, PassError } from './departures.js';
+import { type OutgoingMove, type MoveSender, PassError } from './sender.js';
 import type { MoveDeps } from './deps.js';
 import { COPIED, MOVE } from './moves.js';
-import { settleRoute } from './remains.js';
+import { settleRoute } from './leftovers.js';
 
 const placeShape = z.object({
   node: z.string(),
@@ -55,7 +55,7 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
-export function moveKind(deps: MoveDeps, departures: Departures): OperationKind<MoveParameters> {
+export function moveKind(deps: MoveDeps, sender: MoveSender): OperationKind<MoveParameters> {
   return {
     name: MOVE,
     isForAnyHost: true,
@@ -65,19 +65,19 @@ export function moveKind(deps: MoveDeps, departures: Departures): OperationKind<
       {
         name: 'copying the data',
         retry: retryPass(firstPassTimeoutMs(deps)),
-        run: (ctx, move) => copy(ctx, deps, departures, move),
+        run: (ctx, move) => copy(ctx, deps, sender, move),
       },
-      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, departures, move) },
+      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, sender, move) },
       {
         name: 'copying the changes',
         retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => departures.copyLast(ctx, departureOf(deps, move)),
+        run: (ctx, move) => sender.copyLast(ctx, outgoingOf(deps, move)),
       },
       {
         name: 'switching to the new place',
         isPointOfNoReturn: true,
         retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => departures.switchOver(ctx, departureOf(deps, move)),
+        run: (ctx, move) => sender.switchOver(ctx, outgoingOf(deps, move)),
       },
       {
         name: 'finishing',
@@ -89,7 +89,7 @@ export function moveKind(deps: MoveDeps, departures: Departures): OperationKind<
         },
       },
     ],
-    undo: (ctx, move) => undo(ctx, deps, departures, move),
+    undo: (ctx, move) => undo(ctx, deps, sender, move),
   };
 }
 
@@ -129,7 +129,7 @@ function volumeOf({ volumes: [volume] }: Move): VolumeKey {
   return volume;
 }
 
-function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
+function outgoingOf({ failoverAfterMs }: MoveDeps, move: Move): OutgoingMove {
   const { from, to } = move.parameters;
   const progress = (doneBytes: number, totalBytes: number) => {
     move.reportProgress(doneBytes, totalBytes);
@@ -138,23 +138,23 @@ function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
 }
 
 /** If the move may not stop containers, it takes the volume exclusively at once. Then one pass is enough. */
-async function copy(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+async function copy(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
   const { records } = deps;
   const { from, restart, to } = move.parameters;
-  const departure = { ...departureOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
-  const volume = await departures.read(ctx, departure);
+  const outgoing = { ...outgoingOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
+  const volume = await sender.read(ctx, outgoing);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>
     isAt(activeReplica(now), from) ? withDestination(withController(now, from.node), to) : now,
   );
-  if (restart || move.parent?.step !== undefined) return departures.copyLive(ctx, departure);
-  await takeVolume(ctx, deps, departures, move);
-  await departures.copyLast(ctx, departure);
+  if (restart || move.parent?.step !== undefined) return sender.copyLive(ctx, outgoing);
+  await takeVolume(ctx, deps, sender, move);
+  await sender.copyLast(ctx, outgoing);
 }
 
-async function takeVolume(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+async function takeVolume(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
   const { users } = deps;
-  if ((await departures.read(ctx, departureOf(deps, move))) === null) return;
+  if ((await sender.read(ctx, outgoingOf(deps, move))) === null) return;
   await move.awaitParent(ctx);
   await users.takeVolumes(ctx, move, {
     restart: move.parameters.restart,
@@ -203,10 +203,10 @@ async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void>
   throw new CutoverError('unavailable', text, { cause: failure });
 }
 
-async function undo(ctx: Ctx, deps: MoveDeps, departures: Departures, move: Move): Promise<void> {
+async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
   const { records } = deps;
   const key = volumeOf(move);
-  departures.forget(move.id);
+  sender.forget(move.id);
   const volume = await records.fetchRecord(ctx, key.name);
   if (volume?.reservation?.operation !== move.id) return;
   await records.change(ctx, key, (now) => withoutReplicas(now, ({ state }) => state === 'creating'));

@@ -18,12 +18,12 @@ export const plugin: ServicePlugin<Moves> = {
       pools: core.pools,
       moves,
     });
-    void core.cache.synced.then(() => moves.remains.tidy(ctx)).catch(() => undefined);
+    void core.cache.synced.then(() => moves.leftovers.tidy(ctx)).catch(() => undefined);
     return {
       api: moves,
       kinds: [moves.kind, drains.kind],
       routes: moveRoutes({ ctx, moves, drains }),
-      tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.remains.tidy(limited) }],
+      tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.leftovers.tidy(limited) }],
     };
   },
 };

@@ -13,7 +13,7 @@ import { ownPlace } from '../../volumes/storing/cutover.js';
 import { pullReplica } from '../../volumes/storing/replica-transfers.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import type { MoveDeps } from './deps.js';
-import type { MoveRemains } from './remains.js';
+import type { MoveLeftovers } from './leftovers.js';
 
 const passShape = z.object({
   /** The ID of the operation, which has reserved the volume. */
@@ -35,11 +35,11 @@ export const passRoute: RequestRoute<PassRequest, number> = {
 };
 
 /** Lets any host, also this one, move volumes into the pools of this host. */
-export function servePasses(ctx: Ctx, deps: MoveDeps, remains: MoveRemains): void {
+export function servePasses(ctx: Ctx, deps: MoveDeps, leftovers: MoveLeftovers): void {
   deps.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
     // The pool may still have the old data of an earlier move.
-    await remains.settle(caller, input.volume, deps.pools.of(input.pool).hasHost ? undefined : input.pool);
-    return remains.duringPass(caller, input.volume.id, () => receive(caller, deps, input, reportProgress));
+    await leftovers.settle(caller, input.volume, deps.pools.of(input.pool).hasHost ? undefined : input.pool);
+    return leftovers.duringPass(caller, input.volume.id, () => receive(caller, deps, input, reportProgress));
   });
 }
 

@@ -5,13 +5,13 @@
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
-import { findVolume } from './volume-operations.js';
+import { findSavedVolume } from './volume-operations.js';
 
 /** Returns the volumes whose last rollback consumed their part of this project snapshot. */
 export async function findExchanged(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<SavedVolume[]> {
   const found: SavedVolume[] = [];
   for (const volume of target.volumes) {
-    const record = await findVolume(ctx, deps, volume);
+    const record = await findSavedVolume(ctx, deps, volume);
     if (record === null) continue;
     const kept = (await deps.snapshots.list(ctx, record.name)).findLast(({ kind }) => kind === 'rollback');
     if (kept?.project === target.project && kept.exchangedWith?.name === target.name) found.push(volume);

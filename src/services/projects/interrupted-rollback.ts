@@ -7,7 +7,7 @@ import type { ProjectDeps } from './deps.js';
 import type { InterruptedRollback } from './manifest-files.js';
 import type { Configuration } from './manifest.js';
 import { observeContainers } from './observation.js';
-import type { Rollback } from './replacement.js';
+import type { RollbackStates } from './replacement.js';
 import {
   describeUnrestoredFiles,
   FILES_CHECK,
@@ -16,7 +16,7 @@ import {
 } from './rollback-kind.js';
 
 /** An interrupted rollback, and what has happened since. */
-export interface Interruption extends InterruptedRollback, Rollback {
+export interface Interruption extends InterruptedRollback, RollbackStates {
   /** The paths of the files that the command would have changed. */
   readonly files: readonly string[];
   /** True while the project has the containers of the snapshot. */

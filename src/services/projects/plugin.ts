@@ -9,7 +9,7 @@ import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { projectRoutes } from './admin-routes.js';
 import { ManifestFiles } from './manifest-files.js';
-import type { MoveDeps } from './move/plan.js';
+import type { ProjectMoveDeps } from './move/plan.js';
 import { ProjectMoves } from './move/project-moves.js';
 import type { ProjectRequests } from './project-requests.js';
 import { ProjectService } from './project-service.js';
@@ -33,7 +33,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
   start(ctx, core, apiOf) {
     const { config, paths } = core;
     const { rollbacks, snapshots } = apiOf(snapshotsPlugin);
-    const deps: MoveDeps = {
+    const deps: ProjectMoveDeps = {
       node: core.node,
       engine: core.engine,
       files: new ManifestFiles(paths.view(path.join(paths.state, MANIFESTS_DIRECTORY))),

@@ -47,7 +47,7 @@ import type {
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
 import { removeSnapshot } from './removal.js';
-import type { Rollback } from './replacement.js';
+import type { RollbackStates } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
 import {
   FILES_CHECK,
@@ -56,7 +56,7 @@ import {
   type RollbackParameters,
   rollbackParameters,
 } from './rollback-kind.js';
-import { HANDOVER, projectSnapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+import { HANDOVER, projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
 import { requireRoom } from './retention.js';
 import { checkHold, costOf } from './update-cost.js';
 import { UsabilityCheck } from './usability.js';
@@ -71,7 +71,7 @@ const CHECK_MS = 4000;
 export class ProjectService implements ProjectRequests {
   readonly #deps: ProjectDeps;
   readonly #locks: ProjectLocks;
-  readonly #snapshotKind: OperationKind<SnapshotParameters>;
+  readonly #snapshotKind: OperationKind<ProjectSnapshotParameters>;
   readonly #rollbackKind: OperationKind<RollbackParameters>;
 
   constructor(deps: ProjectDeps) {
@@ -334,7 +334,7 @@ export class ProjectService implements ProjectRequests {
   async #beginSnapshot(
     ctx: Ctx,
     draft: Manifest,
-    how: Omit<SnapshotParameters, 'project' | 'snapshot'>,
+    how: Omit<ProjectSnapshotParameters, 'project' | 'snapshot'>,
   ): Promise<BegunSnapshot> {
     const parameters = { ...how, project: draft.project, snapshot: draft.name };
     return { operation: await this.#begin(ctx, this.#snapshotKind, parameters), snapshot: viewOf(draft) };
@@ -374,7 +374,7 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
 
 function begunRollback(
   operation: string,
-  rollback: Rollback,
+  rollback: RollbackStates,
   firstKeptAs: string | undefined,
 ): BegunRollback {
   const { kept, target } = rollback;

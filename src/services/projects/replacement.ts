@@ -17,7 +17,7 @@ import { createNetworks, restoreContainer, type TaggingDeps } from '../../docker
 type EngineDeps = Pick<ProjectDeps, 'engine'>;
 
 /** The two states of a rollback. */
-export interface Rollback {
+export interface RollbackStates {
   readonly target: Manifest;
   /** The project as it was when the rollback began. */
   readonly kept: Manifest;
@@ -27,7 +27,7 @@ export interface Rollback {
 export async function replaceContainers(
   ctx: Ctx,
   deps: ProjectDeps,
-  rollback: Rollback,
+  rollback: RollbackStates,
 ): Promise<SavedContainer[]> {
   const { engine } = deps;
   const { target, kept } = rollback;
@@ -76,7 +76,7 @@ export async function createContainers(
 }
 
 /** Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own files. */
-export function unchangedContainers({ target, kept }: Rollback): ReadonlySet<string> {
+export function unchangedContainers({ target, kept }: RollbackStates): ReadonlySet<string> {
   const isSameNetwork = (key: string) => {
     const before = target.networks.find(({ id, name }) => key === id || key === name);
     return kept.networks.some(({ id }) => id === before?.id);
@@ -99,7 +99,7 @@ export function isOwnNetwork(project: string, { spec }: SavedNetwork): boolean {
   return labelsOf(spec)[PROJECT_LABEL] === project;
 }
 
-async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: Rollback): Promise<void> {
+async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: RollbackStates): Promise<void> {
   const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
   for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
     if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;

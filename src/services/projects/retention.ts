@@ -12,8 +12,8 @@ import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import type { ProjectUpdateRequest } from './project-requests.js';
 import { removeSnapshot } from './removal.js';
-import { findInTrash, UsabilityCheck } from './usability.js';
-import { findSnapshot, isPartOf, knownVolume } from './volume-operations.js';
+import { findDeletedVolume, UsabilityCheck } from './usability.js';
+import { findSnapshot, belongsToManifest, knownVolume } from './volume-operations.js';
 
 /** Updates that follow each other within this time are a series, such as a bad update and the attempts to repair it. */
 const SERIES_GAP_MS = 6 * 3_600_000;
@@ -38,7 +38,7 @@ export async function removeOldUpdates(
   project: string,
   keep: number,
 ): Promise<string[]> {
-  const automatic = await surveyAutomatic(ctx, deps, project);
+  const automatic = await classifyAutomatic(ctx, deps, project);
   const notes: string[] = [];
   for (const manifest of beyondNumber(automatic, keep)) {
     const reason = automatic.irreplaceable.get(manifest);
@@ -92,7 +92,7 @@ async function adviseOnRoom(
   project: string,
   shortage: ShortageError,
 ): Promise<string> {
-  const automatic = await surveyAutomatic(ctx, deps, project);
+  const automatic = await classifyAutomatic(ctx, deps, project);
   const { all, irreplaceable } = automatic;
   const isReplaceable = (one: Manifest) => !irreplaceable.has(one);
   const expendable = await firstThatFree(
@@ -149,7 +149,7 @@ function beyondNumber({ all, usable }: Automatic, keep: number): Manifest[] {
   return all.slice(0, -keep).filter((one) => !spared.includes(one));
 }
 
-async function surveyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): Promise<Automatic> {
+async function classifyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): Promise<Automatic> {
   const { manifests } = await deps.files.list(project);
   const all = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
   const check = new UsabilityCheck(ctx, deps);
@@ -171,10 +171,10 @@ async function irreplaceableFor(
   volume: SavedVolume,
 ): Promise<[Manifest, string][]> {
   const record = knownVolume(deps, volume);
-  if (record === null && findInTrash(deps, volume) === undefined) return [];
+  if (record === null && findDeletedVolume(deps, volume) === undefined) return [];
   const parts = record === null ? [] : await check.snapshotsOf(record.name);
   const copies = all.flatMap((manifest) => {
-    const part = parts.find((snapshot) => isPartOf(manifest, snapshot));
+    const part = parts.find((snapshot) => belongsToManifest(manifest, snapshot));
     return part ? { manifest, bytes: dataBytesOf(part) } : [];
   });
   const found = [...copiesKeptForDrops(copies, ({ bytes }) => bytes)].map(

@@ -7,9 +7,9 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
-import { findInTrash, UsabilityCheck } from './usability.js';
+import { findDeletedVolume, UsabilityCheck } from './usability.js';
 import { nameOutOfTrash } from './volume-names.js';
-import { findVolume, knownVolume } from './volume-operations.js';
+import { findSavedVolume, knownVolume } from './volume-operations.js';
 
 type Now = Pick<Manifest, 'containers'>;
 
@@ -28,9 +28,9 @@ export async function prepareRollback(
   const volumes = target.volumes.filter(({ id }) => id !== null);
   const removed: SavedVolume[] = [];
   for (const volume of volumes) {
-    if (await findVolume(ctx, deps, volume)) continue;
+    if (await findSavedVolume(ctx, deps, volume)) continue;
     await deps.records.trash.fetch(ctx, volume.id ?? '');
-    if (findInTrash(deps, volume)) removed.push(volume);
+    if (findDeletedVolume(deps, volume)) removed.push(volume);
   }
   await rejectUnusable(ctx, deps, target);
   await checkContainerNames(ctx, deps, target, now);

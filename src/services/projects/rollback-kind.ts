@@ -19,7 +19,7 @@ import { keepImages } from './kept-images.js';
 import { objectsOf } from '../../operations/suspension/pins.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
-import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
+import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
 import { restoreVolumeNames } from './volume-names.js';
 import { differingFiles } from './comparison.js';
@@ -86,7 +86,7 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
 export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters, Checkpoint> {
   const step = (
     name: string,
-    run: (ctx: Ctx, rollback: Rollback, operation: Running) => Promise<void>,
+    run: (ctx: Ctx, rollback: RollbackStates, operation: Running) => Promise<void>,
   ): OperationStep<RollbackParameters, Checkpoint> => ({
     name,
     async run(ctx, operation) {
@@ -127,7 +127,11 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
 }
 
 /** Describes how a full pool has changed the rollback. Empty if it has not. */
-async function describeLackOfRoom(ctx: Ctx, deps: ProjectDeps, { kept, target }: Rollback): Promise<string> {
+async function describeLackOfRoom(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { kept, target }: RollbackStates,
+): Promise<string> {
   const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
   const unsaved = kept.volumes.filter(({ lacksSnapshot }) => lacksSnapshot).map(({ name }) => name);
   const sentences: string[] = [];
@@ -149,14 +153,19 @@ interface RollbackVolumes {
   readonly added: readonly SavedVolume[];
 }
 
-function volumesOf({ target, kept }: Rollback): RollbackVolumes {
+function volumesOf({ target, kept }: RollbackStates): RollbackVolumes {
   const own = volumesWithSnapshot(kept);
   const isInTarget = (volume: SavedVolume) =>
     volumesWithSnapshot({ volumes: target.volumes }).some(({ id }) => id === volume.id);
   return { replaced: own.filter(isInTarget), added: own.filter((volume) => !isInTarget(volume)) };
 }
 
-async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+async function prepare(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: RollbackStates,
+  operation: Running,
+): Promise<void> {
   const { target, kept } = rollback;
   const { project } = target;
   await keepImages(ctx, deps, kept);
@@ -186,7 +195,7 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
 async function awaitSwitch(
   ctx: Ctx,
   deps: ProjectDeps,
-  rollback: Rollback,
+  rollback: RollbackStates,
   operation: Running,
 ): Promise<void> {
   const { kept } = rollback;
@@ -197,7 +206,7 @@ async function awaitSwitch(
 }
 
 /** The rollback does not change the data of added volumes. So a pool without room for their snapshots is no reason to refuse it. */
-async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: RollbackStates): Promise<void> {
   const { kept } = rollback;
   const { added } = volumesOf(rollback);
   if (added.length === 0) return;
@@ -213,7 +222,12 @@ async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): 
   }
 }
 
-async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+async function stop(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: RollbackStates,
+  operation: Running,
+): Promise<void> {
   const { kept, target } = rollback;
   await rejectNewContainers(ctx, deps, kept);
   const unchanged = unchangedContainers(rollback);
@@ -229,7 +243,7 @@ async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: 
 async function restoreContainers(
   ctx: Ctx,
   deps: ProjectDeps,
-  rollback: Rollback,
+  rollback: RollbackStates,
   operation: Running,
 ): Promise<void> {
   await restoreVolumeNames(ctx, deps, rollback);
@@ -255,7 +269,7 @@ async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest):
 async function checkFiles(
   ctx: Ctx,
   deps: ProjectDeps,
-  { kept, target }: Rollback,
+  { kept, target }: RollbackStates,
   operation: Running,
 ): Promise<void> {
   const { project } = target;

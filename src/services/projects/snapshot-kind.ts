@@ -25,8 +25,8 @@ const parametersShape = z.object({
   maxHoldMs: z.number().optional(),
 });
 /** What a project snapshot needs besides its draft. */
-export type SnapshotParameters = z.infer<typeof parametersShape>;
-type Running = RunningOperation<SnapshotParameters>;
+export type ProjectSnapshotParameters = z.infer<typeof parametersShape>;
+type Running = RunningOperation<ProjectSnapshotParameters>;
 
 /** The last step. The snapshot is complete when it begins. */
 export const HANDOVER = 'waiting for Compose to replace the stopped containers';
@@ -39,11 +39,11 @@ export type IsAwaited = (operation: string) => boolean;
 export function projectSnapshotKind(
   deps: ProjectDeps,
   isAwaited: IsAwaited,
-): OperationKind<SnapshotParameters> {
+): OperationKind<ProjectSnapshotParameters> {
   const step = (
     name: string,
     run: (ctx: Ctx, manifest: Manifest, operation: Running) => Promise<void>,
-  ): OperationStep<SnapshotParameters> => ({
+  ): OperationStep<ProjectSnapshotParameters> => ({
     name,
     async run(ctx, operation) {
       const { project, snapshot } = operation.parameters;

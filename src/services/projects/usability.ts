@@ -11,7 +11,7 @@ import type { SavedImage } from '../../docker/saved-container.js';
 import type { Usability } from './project-requests.js';
 import { isOwnNetwork } from './replacement.js';
 import { nameOutOfTrash } from './volume-names.js';
-import { isPartOf, knownVolume } from './volume-operations.js';
+import { belongsToManifest, knownVolume } from './volume-operations.js';
 
 /** What has become of one volume of a snapshot. */
 type VolumeState =
@@ -86,7 +86,7 @@ export class UsabilityCheck {
     const reference = `${record.name}@${manifest.name}`;
     try {
       const all = await unlessAborted(this.snapshotsOf(record.name), this.#limited.signal);
-      if (all.some((snapshot) => isPartOf(manifest, snapshot)))
+      if (all.some((snapshot) => belongsToManifest(manifest, snapshot)))
         return record.name === volume.name
           ? { is: 'ready', reference }
           : {
@@ -111,14 +111,14 @@ export class UsabilityCheck {
 }
 
 /** Returns a saved volume if it can be restored from the trash. */
-export function findInTrash(deps: ProjectDeps, { id }: SavedVolume): DeletedVolume | undefined {
+export function findDeletedVolume(deps: ProjectDeps, { id }: SavedVolume): DeletedVolume | undefined {
   return restorableVolumes(deps).find(({ volume }) => volume.id === id);
 }
 
 function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): VolumeState {
   const { records } = deps;
   const { id, isMounted, name } = volume;
-  const deleted = findInTrash(deps, volume);
+  const deleted = findDeletedVolume(deps, volume);
   if (deleted) {
     const restore = `docker openebs volume restore ${deleted.volume.id} ${nameOutOfTrash(deps, manifest, volume)}`;
     const text =

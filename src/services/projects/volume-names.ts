@@ -8,8 +8,8 @@ import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
 import type { SetAsideVolume } from './project-requests.js';
-import type { Rollback } from './replacement.js';
-import { findVolume } from './volume-operations.js';
+import type { RollbackStates } from './replacement.js';
+import { findSavedVolume } from './volume-operations.js';
 
 /** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */
 const MAX_STEM = 190;
@@ -30,13 +30,13 @@ export function nameOutOfTrash(
 }
 
 /** Returns the volumes of the snapshot that the rollback brings back, by their names in that snapshot. */
-export function rolledBackVolumes({ target, kept }: Rollback): SavedVolume[] {
+export function rolledBackVolumes({ target, kept }: RollbackStates): SavedVolume[] {
   const present = [...kept.volumes, ...(kept.incoming ?? []), ...(kept.finished ?? [])];
   return target.volumes.filter(({ id }) => id !== null && present.some((one) => one.id === id));
 }
 
 /** Returns the newer volumes that must give up their names. */
-export function setAsideVolumes(rollback: Rollback): SetAsideVolume[] {
+export function setAsideVolumes(rollback: RollbackStates): SetAsideVolume[] {
   const { kept } = rollback;
   const wanted = rolledBackVolumes(rollback);
   const isInTheWay = ({ id, name }: SavedVolume) =>
@@ -45,7 +45,11 @@ export function setAsideVolumes(rollback: Rollback): SetAsideVolume[] {
 }
 
 /** Renames the volumes. Their containers must have stopped. It observes what is left to do, so it can be repeated. */
-export async function restoreVolumeNames(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+export async function restoreVolumeNames(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: RollbackStates,
+): Promise<void> {
   const { kept } = rollback;
   const isInPlace = ({ id, name }: SavedVolume) =>
     kept.volumes.some((one) => one.id === id && one.name === name);
@@ -57,7 +61,7 @@ export async function restoreVolumeNames(ctx: Ctx, deps: ProjectDeps, rollback: 
 
 async function restoreName(ctx: Ctx, deps: ProjectDeps, volume: SavedVolume, aside: string): Promise<void> {
   const { name } = volume;
-  const own = await findVolume(ctx, deps, volume);
+  const own = await findSavedVolume(ctx, deps, volume);
   if (own === null)
     throw new AppError('conflict', `somebody has removed the former volume ${name} during the rollback`);
   if (own.name === name) return;

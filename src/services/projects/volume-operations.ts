@@ -59,7 +59,7 @@ export function knownVolume(
 }
 
 /** Like `knownVolume`, but asks shared state about the saved name first. */
-export async function findVolume(
+export async function findSavedVolume(
   ctx: Ctx,
   deps: ProjectDeps,
   volume: SavedVolume,
@@ -76,9 +76,9 @@ export async function findSnapshot(
   manifest: Pick<Manifest, 'project' | 'name'>,
   volume: SavedVolume,
 ): Promise<FoundSnapshot | null> {
-  const record = await findVolume(ctx, deps, volume);
+  const record = await findSavedVolume(ctx, deps, volume);
   if (record === null) return null;
-  const found = (await deps.snapshots.list(ctx, record.name)).find((one) => isPartOf(manifest, one));
+  const found = (await deps.snapshots.list(ctx, record.name)).find((one) => belongsToManifest(manifest, one));
   return found ? { ...found, volume: record.name } : null;
 }
 
@@ -88,6 +88,9 @@ export interface FoundSnapshot extends Snapshot {
 }
 
 /** True if the snapshot of a volume belongs to this project snapshot. */
-export function isPartOf(manifest: Pick<Manifest, 'project' | 'name'>, { name, project }: Snapshot): boolean {
+export function belongsToManifest(
+  manifest: Pick<Manifest, 'project' | 'name'>,
+  { name, project }: Snapshot,
+): boolean {
   return name === manifest.name && project === manifest.project;
 }

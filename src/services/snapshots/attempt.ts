@@ -19,7 +19,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import type { SnapshotDeps } from './deps.js';
-import { findVolume, keyOf, runningController, runningUser } from './hosts.js';
+import { requireVolume, keyOf, runningController, runningUser } from './hosts.js';
 import type { PrivateSnapshot } from './private-snapshots.js';
 import {
   type AttemptKey,
@@ -110,7 +110,7 @@ async function createAttempt(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): P
 async function findPart(ctx: Ctx, deps: SnapshotDeps, key: AttemptKey): Promise<Part> {
   // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
   // change of the volume's record.
-  const volume = await findVolume(ctx, deps, key.volume);
+  const volume = await requireVolume(ctx, deps, key.volume);
   await deps.records.fetch(ctx, volume.name);
   const controller = runningController(deps, volume);
   return {

@@ -10,7 +10,7 @@ import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import { attemptPrivateSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
-import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
+import { requireVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
 import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
@@ -27,12 +27,12 @@ export interface BuiltSnapshots {
   readonly privateSnapshots: PrivateSnapshots;
 }
 
-export interface SnapshotParts extends SnapshotDeps {
+export interface SnapshotBuildDeps extends SnapshotDeps {
   readonly link: Link;
 }
 
 /** Serves the calls of other hosts until `life` aborts. */
-export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots {
+export function buildSnapshots(life: Ctx, parts: SnapshotBuildDeps): BuiltSnapshots {
   const summaries = new Summaries(parts);
   const kind = snapshotKind(parts);
   summaries.follow(life);
@@ -43,14 +43,14 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
     estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
     checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
     begin: (ctx, request) => begin(ctx, parts, kind, request),
-    list: async (ctx, name) => listSnapshots(ctx, parts, await findVolume(ctx, parts, { name })),
+    list: async (ctx, name) => listSnapshots(ctx, parts, await requireVolume(ctx, parts, { name })),
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
   };
   const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
   return { service, kind, summaries, privateSnapshots: { take, read } };
 }
 
-function takePrivate(ctx: Ctx, parts: SnapshotParts, request: PrivateRequest): Promise<PrivateSnapshot> {
+function takePrivate(ctx: Ctx, parts: SnapshotBuildDeps, request: PrivateRequest): Promise<PrivateSnapshot> {
   const { isRoutine, operation, ...plan } = request;
   const label = { name: `private-${operation}`, kind: isRoutine ? 'schedule' : 'manual', operation } as const;
   return attemptPrivateSnapshot(ctx, parts, { ...plan, label });
@@ -66,7 +66,7 @@ async function estimate(ctx: Ctx, deps: SnapshotDeps, volumes: readonly string[]
 }
 
 async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<SnapshotCost> {
-  const volume = await findVolume(ctx, deps, { name });
+  const volume = await requireVolume(ctx, deps, { name });
   const [controller, user] = [runningController(deps, volume), runningUser(deps, volume)];
   const measure = () => deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
   let cost = await measure();
@@ -80,7 +80,7 @@ async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<
 }
 
 async function checkSpace(ctx: Ctx, deps: SnapshotDeps, names: readonly string[]): Promise<void> {
-  const volumes = await Promise.all(names.map((name) => findVolume(ctx, deps, { name })));
+  const volumes = await Promise.all(names.map((name) => requireVolume(ctx, deps, { name })));
   for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume))) {
     const shortage = await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
     if (shortage) throw new ShortageError(shortage.message, shortage.pool, shortage.missingBytes);
@@ -95,7 +95,7 @@ async function begin(
 ): Promise<OperationRecord> {
   if (parameters.name !== undefined) parseSnapshotName(parameters.name);
   const volumes = [...new Set(names)];
-  const records = await Promise.all(volumes.map((name) => findVolume(ctx, deps, { name })));
+  const records = await Promise.all(volumes.map((name) => requireVolume(ctx, deps, { name })));
   const [node] = records.map((volume) => runningController(deps, volume));
   if (node === undefined) throw new AppError('invalid_argument', `${subject} has no volume for a snapshot`);
   return deps.operations.begin(ctx, kind, { subject, volumes, node, parameters, parent });
@@ -105,7 +105,7 @@ async function remove(ctx: Ctx, deps: SnapshotDeps, volumeName: string, name: st
   parseSnapshotName(name);
   // The record in memory may lack a reservation that was just made.
   await deps.records.fetch(ctx, volumeName);
-  const volume = await findVolume(ctx, deps, { name: volumeName });
+  const volume = await requireVolume(ctx, deps, { name: volumeName });
   const { reservation } = volume;
   // Other operations, such as a rollback, may need the snapshot.
   if (reservation && reservation.kind !== 'snapshot')

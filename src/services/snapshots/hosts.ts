@@ -15,7 +15,7 @@ type Hosts = Pick<SnapshotDeps, 'node' | 'records' | 'liveness'>;
  * Returns the record of a volume: from memory if it is there, so that snapshots can be listed without etcd.
  * @throws `not_found`, also if `id` is given and another volume has the name now
  */
-export async function findVolume(
+export async function requireVolume(
   ctx: Ctx,
   { records }: Pick<SnapshotDeps, 'records'>,
   { name, id }: Pick<VolumeKey, 'name'> & Partial<VolumeKey>,

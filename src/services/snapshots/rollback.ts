@@ -69,7 +69,7 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Chec
       {
         name: 'replacing the data',
         isPointOfNoReturn: true,
-        retry: { on: (error, rollback) => (isHalfway(rollback) ? !isHopeless(error) : isTemporary(error)) },
+        retry: { on: (error, rollback) => (isHalfway(rollback) ? !isPermanent(error) : isTemporary(error)) },
         run: (ctx, rollback) => replace(ctx, deps, rollback),
       },
       { name: 'finishing', run: (ctx, rollback) => finish(ctx, deps, rollback) },
@@ -176,13 +176,13 @@ function isHalfway(rollback: Rollback): boolean {
   return rollback.checkpoint().replaced.length > 0;
 }
 
-function isHopeless({ code }: AppError): boolean {
+function isPermanent({ code }: AppError): boolean {
   return code === 'conflict' || code === 'not_found';
 }
 
 function explainHalfway(rollback: Rollback, cause: AppError): AppError {
   const done = `Only ${few(rollback.checkpoint().replaced)} was rolled back`;
-  const outlook = isHopeless(cause)
+  const outlook = isPermanent(cause)
     ? `${done}: to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`
     : `${done} yet: the rollback keeps trying`;
   return new AppError(cause.code, `${cause.message}. ${outlook}`, { cause });

@@ -17,7 +17,7 @@ import {
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { attemptSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
-import { findVolume, keyOf, listSnapshots, runningController } from './hosts.js';
+import { requireVolume, keyOf, listSnapshots, runningController } from './hosts.js';
 import { deleteRoute } from './routes.js';
 import type { SnapshotRequest } from './snapshot-service.js';
 
@@ -73,7 +73,7 @@ async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<voi
   const { kind, maxHoldMs, periods, project } = parameters;
   const lists = await Promise.all(
     volumes.map(async (key): Promise<Listed> => {
-      const volume = await findVolume(ctx, deps, key);
+      const volume = await requireVolume(ctx, deps, key);
       return { volume, snapshots: await listSnapshots(ctx, deps, volume) };
     }),
   );
@@ -138,7 +138,7 @@ async function undo(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<voi
   if (name === undefined) return;
   const results = await Promise.allSettled(
     running.volumes.map(async (key) =>
-      deleteOwn(ctx, deps, await findVolume(ctx, deps, key), { name, operation: running.id }),
+      deleteOwn(ctx, deps, await requireVolume(ctx, deps, key), { name, operation: running.id }),
     ),
   );
   const failed = results.find((result) => result.status === 'rejected');

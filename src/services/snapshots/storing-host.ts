@@ -10,7 +10,7 @@ import { poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { type Room, ShortageError } from '../../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../../volumes/using/write-pauses.js';
 import type { SnapshotDeps } from './deps.js';
-import { findVolume } from './hosts.js';
+import { requireVolume } from './hosts.js';
 import {
   type AttemptKey,
   captureRoute,
@@ -39,17 +39,17 @@ export function serveController(life: Ctx, link: LinkRoutes, deps: SnapshotDeps)
   const captures = new Captures(life, deps);
   const nothing = () => undefined;
   link.serveRequest(life, estimateRoute, async (ctx, { input }) => {
-    const volume = await findVolume(ctx, deps, input);
+    const volume = await requireVolume(ctx, deps, input);
     return poolOf(deps.pools, volume).snapshots.estimate(ctx, replicaOf(volume));
   });
   link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, deps, input));
   link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
-    const volume = await findVolume(ctx, deps, input);
+    const volume = await requireVolume(ctx, deps, input);
     (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
     return undefined;
   });
   link.serveRequest(life, listRoute, async (ctx, { input: { volume: key, after } }) => {
-    const volume = await findVolume(ctx, deps, key);
+    const volume = await requireVolume(ctx, deps, key);
     const all = await poolOf(deps.pools, volume).snapshots.list(replicaOf(volume));
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
   });
@@ -72,7 +72,7 @@ async function findShortage(
   const rooms: Room[] = [];
   try {
     for (const key of volumes) {
-      const volume = await findVolume(ctx, deps, key);
+      const volume = await requireVolume(ctx, deps, key);
       rooms.push(await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
     }
     return null;
@@ -90,7 +90,7 @@ async function deleteSnapshot(
   { name, operation, volume: key }: Deletion,
 ): Promise<void> {
   const { events, pools, snapshotSpace, snapshotChanges } = deps;
-  const volume = await findVolume(ctx, deps, key);
+  const volume = await requireVolume(ctx, deps, key);
   const replica = replicaOf(volume);
   const { snapshots } = pools.of(replica.pool);
   const found = (await snapshots.list(replica)).find((snapshot) => snapshot.name === name);
@@ -136,7 +136,7 @@ class Captures {
 
   async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
     const { pools, snapshotSpace, targets } = this.#deps;
-    const volume = await findVolume(ctx, this.#deps, key);
+    const volume = await requireVolume(ctx, this.#deps, key);
     // Discards earlier captures, but not private copies: a backup reads its copy for hours, while other
     // snapshots are taken.
     for (const earlier of [...this.#captures.values()])

@@ -5,7 +5,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import type { SnapshotDeps } from './deps.js';
-import { findVolume } from './hosts.js';
+import { requireVolume } from './hosts.js';
 import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
 
 /** Short, because a user is waiting and the flush only improves an estimate. */
@@ -16,13 +16,13 @@ const POLL_MS = 100;
 export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): void {
   const { fileSystems, paths, pauses } = deps;
   link.serveRequest(life, flushRoute, async (ctx, { input }) => {
-    const { id, name } = await findVolume(ctx, deps, input);
+    const { id, name } = await requireVolume(ctx, deps, input);
     if (!pauses.isPaused(name)) await fileSystems.flush(withDeadline(ctx, FLUSH_MS), paths.mountpoint(id));
     return undefined;
   });
   link.serveRequest(life, beginPauseRoute, (ctx, { input }) => beginPause(ctx, deps, input));
   link.serveRequest(life, measureDataRoute, async (ctx, { input }) =>
-    measureData(deps, await findVolume(ctx, deps, input)),
+    measureData(deps, await requireVolume(ctx, deps, input)),
   );
   link.serveRequest(life, pauseRoute, async (ctx, { input: { action, attempt, volume } }) => {
     const key = { volume: volume.name, id: attempt };
@@ -33,7 +33,7 @@ export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): vo
 
 async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Promise<boolean> {
   const { pauses, stopping, work } = deps;
-  const volume = await findVolume(ctx, deps, input.volume);
+  const volume = await requireVolume(ctx, deps, input.volume);
   // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
   while (!ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name))) await sleep(POLL_MS, ctx.signal);
   const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));

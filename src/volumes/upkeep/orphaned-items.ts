@@ -62,7 +62,7 @@ export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promi
   ];
 }
 
-/** Finds the old data of moved volumes that this host does not delete by itself (services/moves/remains.ts). */
+/** Finds the old data of moved volumes that this host does not delete by itself (services/moves/leftovers.ts). */
 async function lastCopies({ paths, pools, records }: OrphanedItemDeps): Promise<OrphanedItem[]> {
   // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
   return (await pools.collect('host', (pool) => pool.listMoved())).flatMap((moved) => {

@@ -8,7 +8,7 @@ import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import { checkpointOf } from '../../../operations/operation.js';
 import { parseProjectName } from '../../projects/manifest.js';
-import { findVolume, runningController } from '../../snapshots/hosts.js';
+import { requireVolume, runningController } from '../../snapshots/hosts.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { withReleasedDrops } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
@@ -112,7 +112,7 @@ export class BackupService {
    * @throws `not_found`
    */
   async release(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
-    const volume = await findVolume(ctx, this.#deps, { name });
+    const volume = await requireVolume(ctx, this.#deps, { name });
     await this.#deps.records.change(ctx, volume, (now) =>
       withSummary(now, (summary) => withReleasedDrops(summary, isForGood)),
     );
@@ -136,7 +136,7 @@ export class BackupService {
   async #locate(ctx: Ctx, { name, type }: BackupSubject): Promise<Located> {
     if (type === 'volume')
       return {
-        node: runningController(this.#deps, await findVolume(ctx, this.#deps, { name })),
+        node: runningController(this.#deps, await requireVolume(ctx, this.#deps, { name })),
         volumes: [name],
       };
     const located = await this.#locateProject(ctx, parseProjectName(name));
@@ -177,7 +177,10 @@ export class BackupService {
     const { records, repositories } = this.#deps;
     const names = new Set<string>();
     for (const name of volumes) {
-      const { repository } = backupPlanOf(await findVolume(ctx, this.#deps, { name }), knownDefault(records));
+      const { repository } = backupPlanOf(
+        await requireVolume(ctx, this.#deps, { name }),
+        knownDefault(records),
+      );
       names.add((await repositories.get(ctx, request.repository ?? repository)).name);
     }
     const [only = '', ...more] = names;

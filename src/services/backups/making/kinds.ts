@@ -200,7 +200,7 @@ async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise
   const run = new BackupRun(deps, running, 'manual');
   await run.cleanUp(ctx);
   // An unreachable repository must not prevent the operation from ending.
-  await run.disownOpenUpload(ctx).catch(async (reason: unknown) => {
+  await run.invalidateOpenUpload(ctx).catch(async (reason: unknown) => {
     ctx.signal.throwIfAborted();
     await run.note(ctx, [
       `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,

@@ -55,11 +55,11 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
     for (const user of users) await runCommand(ctx, deps, user, 'pre');
     for (const { id, stop } of users) if (stop === 'for good') await deps.engine.stopContainer(ctx, id);
     const stop = users.filter((user) => user.stop === 'for the snapshot').map(({ id }) => id);
-    const unheard = users.filter(({ ignored }) => ignored.length > 0);
+    const withIgnoredLabels = users.filter(({ ignored }) => ignored.length > 0);
     return {
       stop,
-      notes: unheard.filter(({ hasImage }) => hasImage).map(noteOnIgnored),
-      failures: unheard.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
+      notes: withIgnoredLabels.filter(({ hasImage }) => hasImage).map(noteOnIgnored),
+      failures: withIgnoredLabels.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
     };
   });
   deps.link.serveRequest(life, afterRoute, async (ctx, { input }) => {

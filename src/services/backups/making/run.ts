@@ -18,7 +18,7 @@ import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { isProjectName } from '../../projects/manifest.js';
-import { findVolume, keyOf } from '../../snapshots/hosts.js';
+import { requireVolume, keyOf } from '../../snapshots/hosts.js';
 import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/private-snapshots.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
@@ -73,7 +73,7 @@ export interface RunVolume {
   readonly place?: SeriesPlace;
 }
 
-const MOST_NOTES = 20;
+const MAX_NOTES = 20;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
@@ -104,7 +104,7 @@ export class BackupRun {
     await this.cleanUp(ctx);
     await this.#save(ctx, { runs: this.#saved.runs + 1, failures: [] });
     try {
-      await this.disownOpenUpload(ctx);
+      await this.invalidateOpenUpload(ctx);
       const volumes = await choose();
       if (volumes.length > 0) await this.#run(ctx, volumes);
     } catch (cause) {
@@ -129,7 +129,7 @@ export class BackupRun {
   }
 
   /** Invalidates the backup that an interrupted upload may have saved, so that no restore uses it. */
-  async disownOpenUpload(ctx: Ctx): Promise<void> {
+  async invalidateOpenUpload(ctx: Ctx): Promise<void> {
     const { openUpload } = this.#saved;
     if (openUpload === null) return;
     const { repositories, restic } = this.#deps;
@@ -137,7 +137,7 @@ export class BackupRun {
     const saved = (await restic.list(ctx, repository)).find(
       ({ name, run, type }) => type === 'volume' && run === openUpload.run && name === openUpload.volume,
     );
-    if (saved && !(await restic.disown(ctx, repository, saved.id))) {
+    if (saved && !(await restic.invalidate(ctx, repository, saved.id))) {
       ctx.signal.throwIfAborted();
       await this.note(ctx, [
         `backup ${saved.id.slice(0, 8)} was interrupted, and may lack files: do not restore it`,
@@ -149,7 +149,7 @@ export class BackupRun {
   /** Adds lines to the remark of the operation. */
   async note(ctx: Ctx, added: readonly string[]): Promise<void> {
     if (added.length === 0) return;
-    const notes = [...new Set([...this.#saved.notes, ...added])].slice(-MOST_NOTES);
+    const notes = [...new Set([...this.#saved.notes, ...added])].slice(-MAX_NOTES);
     await this.#save(ctx, { notes });
     await this.#operation.remark(ctx, notes.join('; '));
   }
@@ -202,7 +202,7 @@ export class BackupRun {
 
   async #addFailures(ctx: Ctx, added: readonly string[]): Promise<void> {
     if (added.length > 0)
-      await this.#save(ctx, { failures: [...this.#saved.failures, ...added].slice(0, MOST_NOTES) });
+      await this.#save(ctx, { failures: [...this.#saved.failures, ...added].slice(0, MAX_NOTES) });
   }
 
   /** Returns the time of the snapshot, and the backups in the order of the volumes. */
@@ -223,7 +223,7 @@ export class BackupRun {
 
   async #fetchComplete(ctx: Ctx, key: VolumeKey): Promise<VolumeRecord> {
     await this.#deps.records.fetch(ctx, key.name);
-    const volume = await findVolume(ctx, this.#deps, key);
+    const volume = await requireVolume(ctx, this.#deps, key);
     if (isComplete(volume)) return volume;
     throw new AppError(
       'conflict',

@@ -15,8 +15,8 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { duePeriods, formatSchedule, periods } from '../../../lib/time-schedule.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import type { Attempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import { findVolume, keyOf } from '../../snapshots/hosts.js';
+import type { ScheduledAttempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
+import { requireVolume, keyOf } from '../../snapshots/hosts.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
@@ -103,7 +103,7 @@ export class BackupSchedules implements Schedule {
     return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;
   }
 
-  async #backUp(ctx: Ctx, volume: VolumeRecord, { failAlso, failures }: Attempt): Promise<Outcome> {
+  async #backUp(ctx: Ctx, volume: VolumeRecord, { failAlso, failures }: ScheduledAttempt): Promise<Outcome> {
     const { records } = this.#deps;
     try {
       // Another volume of its project may be the cause, so after two failures this one is backed up separately.
@@ -165,7 +165,7 @@ export class BackupSchedules implements Schedule {
     );
     if (running) return running;
     await records.fetch(ctx, key.name);
-    const volume = await findVolume(ctx, this.#deps, key);
+    const volume = await requireVolume(ctx, this.#deps, key);
     const repository = await repositories.get(ctx, this.#planOf(volume).repository);
     const project = await projectOfVolume(ctx, this.#deps, key.name);
     const others = isAlone

@@ -7,7 +7,7 @@ import { AppError } from '../../../errors.js';
 import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { forShell } from '../../../lib/text.js';
-import type { Attempt } from './failures.js';
+import type { RepositoryAttempt } from './failures.js';
 import { parseLocation } from './location.js';
 import { type Repository, RepositoryError } from './restic.js';
 
@@ -53,7 +53,7 @@ export class AllowedRepositories {
    * Call it before any use of a repository. It restricts only directories, not servers.
    * @throws RepositoryError `missing` with the remedy
    */
-  async rejectUnlessAllowed({ host, repository: { name, url } }: Attempt): Promise<void> {
+  async rejectUnlessAllowed({ host, repository: { name, url } }: RepositoryAttempt): Promise<void> {
     const location = parseLocation(url);
     if (location.kind !== 'directory' || (await this.#isAllowed(url))) return;
     const directory = forShell(location.path);

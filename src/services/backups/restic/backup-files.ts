@@ -22,7 +22,7 @@ export const MAX_SPARSE_LIST_BYTES = 17 * 2 ** 20;
 
 const LIST_IN_JOB = '/sparse/list';
 const MANY_HOLE_BYTES = 2 ** 20;
-const MOST_WORTHWHILE_FILES = 100;
+const MAX_SPARSEST_FILES = 100;
 
 function perlCalling(name: string): string[] {
   return ['perl', '-I/usr/local/lib/openebs', '-MBackupFiles', '-e', `BackupFiles::${name}(@ARGV)`, '--'];
@@ -55,8 +55,8 @@ export function parseSparseFiles(text: string, paths: readonly string[] = ['/'])
  * Returns the files with the most holes. Each file costs one start of restic, so a restore writes the others
  * sparsely only if it runs out of space.
  */
-export function worthwhileAmong(files: readonly SparseFile[]): SparseFile[] {
-  return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MOST_WORTHWHILE_FILES);
+export function withMostHoles(files: readonly SparseFile[]): SparseFile[] {
+  return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MAX_SPARSEST_FILES);
 }
 
 /** Returns the command that writes these files of a backup below `target`, a directory of its job. */

@@ -1,12 +1,12 @@
 /** Follows what one `restic backup` prints, and says whether its snapshot is complete. */
 import { parseJson } from '../../../lib/json.js';
 import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './failures.js';
-import { backupStatus, type BackupSummary, backupSummary, surveyMessage } from './messages.js';
+import { backupStatus, type ResticSummary, backupSummary, surveyMessage } from './messages.js';
 import type { BackupRequest, RepositoryError } from './restic.js';
 
 export class BackupOutput {
   /** Set once restic has saved a snapshot. It also does that if it cannot read some files. */
-  summary: BackupSummary | undefined;
+  summary: ResticSummary | undefined;
   readonly #request: BackupRequest;
   #expectedFiles = 0;
   #firstUnread: UnreadFile | undefined;

@@ -5,8 +5,8 @@ import { type Job, type JobEnd, type Jobs, MissingSourceError } from '../../../d
 import { AppError } from '../../../errors.js';
 import { accessOf, type RepositoryAccess } from './access.js';
 import type { AllowedRepositories } from './allowed-repositories.js';
-import { type Attempt, failureOf, repositoryError, showsDamage } from './failures.js';
-import { Retries } from './retries.js';
+import { type RepositoryAttempt, failureOf, repositoryError, showsDamage } from './failures.js';
+import { ResticRetries } from './retries.js';
 import { CANNOT_MOUNT, MOUNTER, unreadableImageError } from './image.js';
 
 type Passed =
@@ -89,7 +89,7 @@ export class ResticCommands {
   }
 
   /** Names this host and the repository for an error. */
-  attemptOn(repository: RepositoryAccess): Attempt {
+  attemptOn(repository: RepositoryAccess): RepositoryAttempt {
     return { repository, host: this.#deps.hostName() };
   }
 
@@ -163,20 +163,20 @@ export class ResticCommands {
     };
   }
 
-  async #runWatched(ctx: Ctx, attempt: Attempt, job: Job, isProbe: boolean): Promise<JobEnd> {
+  async #runWatched(ctx: Ctx, attempt: RepositoryAttempt, job: Job, isProbe: boolean): Promise<JobEnd> {
     const { probeMs, probeRetryMs, retryMs } = this.#deps.timeouts ?? TIMEOUTS;
     const givenUp = new AbortController();
     const giveUp = () => {
       givenUp.abort();
     };
     const probeTimer = isProbe ? setTimeout(giveUp, probeMs).unref() : undefined;
-    const retries = new Retries(isProbe ? probeRetryMs : retryMs);
+    const retries = new ResticRetries(isProbe ? probeRetryMs : retryMs);
     // After a damaged pack, restic prints a line for each file that it could not write. The job keeps only
     // the last lines, so the cause is saved here.
     const damage: string[] = [];
     const onErrorLine = (line: string) => {
       if (damage.length === 0 && showsDamage(line)) damage.push(line);
-      if (retries.isHopelessAfter(line)) giveUp();
+      if (retries.shouldGiveUpAfter(line)) giveUp();
       job.onErrorLine?.(line);
     };
     try {

@@ -6,7 +6,7 @@ import { REPOSITORY_MOUNT, type RepositoryAccess, withoutSecrets } from './acces
 import { RepositoryError, type RepositoryProblem } from './restic.js';
 
 /** Which repository a host has tried to use. */
-export interface Attempt {
+export interface RepositoryAttempt {
   readonly repository: RepositoryAccess;
   /** Name of the host. */
   readonly host: string;
@@ -67,7 +67,11 @@ export function showsDamage(line: string): boolean {
 }
 
 /** Finds the problem in the lines of standard error. `code` is null if the plugin has ended restic. */
-export function failureOf(attempt: Attempt, code: number | null, lines: readonly string[]): RepositoryError {
+export function failureOf(
+  attempt: RepositoryAttempt,
+  code: number | null,
+  lines: readonly string[],
+): RepositoryError {
   const texts = lines.map(textOfErrorLine);
   const byCode = BY_EXIT_CODE[code ?? 0];
   if (byCode) return repositoryError(attempt, byCode, byCode === 'locked' ? texts.join(' ') : '');
@@ -113,7 +117,11 @@ export function incompleteError(volume: string, first: UnreadFile | undefined): 
 }
 
 /** Creates the error for a problem. `detail` is what restic or the server has said. */
-export function repositoryError(attempt: Attempt, problem: RepositoryProblem, detail = ''): RepositoryError {
+export function repositoryError(
+  attempt: RepositoryAttempt,
+  problem: RepositoryProblem,
+  detail = '',
+): RepositoryError {
   const { name, url } = attempt.repository;
   const shown = withoutSecrets(detail, attempt.repository)
     .replaceAll(`${REPOSITORY_MOUNT}/`, () => `${url}/`)
@@ -124,7 +132,9 @@ export function repositoryError(attempt: Attempt, problem: RepositoryProblem, de
   return new RepositoryError(problem, `repository ${name} ${cause}${said}: ${remedy}`);
 }
 
-function wordsFor(attempt: Attempt): Record<RepositoryProblem, readonly [cause: string, remedy: string]> {
+function wordsFor(
+  attempt: RepositoryAttempt,
+): Record<RepositoryProblem, readonly [cause: string, remedy: string]> {
   const { host, repository } = attempt;
   const update = `"docker openebs backup repo update ${repository.name}"`;
   return {

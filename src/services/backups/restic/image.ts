@@ -8,7 +8,7 @@ import { AppError } from '../../../errors.js';
 import type { DirectoryOption } from '../../../config/volume-options/options.js';
 
 /** A file with the blocks of a volume. The job changes it, because it replays the journal. */
-export interface VolumeImage {
+export interface BackupImage {
   /** As in `PrivateCopy`. */
   readonly file: string;
   readonly fs: FileSystem;
@@ -34,7 +34,7 @@ export const MOUNTER = '/usr/local/lib/openebs/openebs-mounter';
 const IMAGE_MOUNT = '/snapshot';
 
 /** Returns the settings of the job for an image. */
-export function imageAccessOf({ file, fs, isFormatted, owner, sectorBytes }: VolumeImage): ImageAccess {
+export function imageAccessOf({ file, fs, isFormatted, owner, sectorBytes }: BackupImage): ImageAccess {
   const state = isFormatted ? 'formatted' : 'unformatted';
   const rights = `uid=${String(owner.uid)},gid=${String(owner.gid)},mode=${owner.mode.toString(8)}`;
   const isPath = path.isAbsolute(file);

@@ -19,7 +19,7 @@ import {
   type SparseFile,
   sparseFilesCommand,
   surveyWrapper,
-  worthwhileAmong,
+  withMostHoles,
 } from './backup-files.js';
 import { BackupOutput } from './backup-output.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
@@ -37,8 +37,8 @@ import {
   type Repository,
   RepositoryError,
   type Restic,
-  type Restored,
-  type RestoreRequest,
+  type RestoreTotals,
+  type ResticRestoreRequest,
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
 
@@ -100,19 +100,19 @@ export class JobRestic implements Restic {
         ...sizesOf(summary),
       };
     await failPoint('after incomplete backup');
-    if (await this.disown(ctx, repository, summary.snapshot_id)) throw reason;
+    if (await this.invalidate(ctx, repository, summary.snapshot_id)) throw reason;
     ctx.signal.throwIfAborted();
     const warning = `The incomplete backup ${summary.snapshot_id.slice(0, 8)} could not be removed: do not restore it`;
     throw new RepositoryError(reason.problem, `${reason.message}. ${warning}`);
   }
 
-  async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+  async restore(ctx: Ctx, repository: Repository, request: ResticRestoreRequest): Promise<RestoreTotals> {
     const sparse = await this.#listSparseFiles(ctx, repository, request);
-    const worthwhile = worthwhileAmong(sparse);
+    const sparsest = withMostHoles(sparse);
     try {
-      return await this.#restoreWith(ctx, repository, request, worthwhile);
+      return await this.#restoreWith(ctx, repository, request, sparsest);
     } catch (reason) {
-      if (!(reason instanceof NoRoomError) || worthwhile.length === sparse.length) throw reason;
+      if (!(reason instanceof NoRoomError) || sparsest.length === sparse.length) throw reason;
       return this.#restoreWith(ctx, repository, request, sparse);
     }
   }
@@ -120,7 +120,7 @@ export class JobRestic implements Restic {
   async #listSparseFiles(
     ctx: Ctx,
     repository: Repository,
-    { id, paths }: RestoreRequest,
+    { id, paths }: ResticRestoreRequest,
   ): Promise<SparseFile[]> {
     const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
     const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
@@ -135,9 +135,9 @@ export class JobRestic implements Restic {
   async #restoreWith(
     ctx: Ctx,
     repository: Repository,
-    request: RestoreRequest,
+    request: ResticRestoreRequest,
     sparse: readonly SparseFile[],
-  ): Promise<Restored> {
+  ): Promise<RestoreTotals> {
     const { commands } = this.#parts;
     const command = restoreCommand(request);
     if (sparse.length > 0)
@@ -145,7 +145,7 @@ export class JobRestic implements Restic {
         ...command,
         ...sparseFilesCommand(request.id, sparse, `${RESTORE_ROOT}${DATA_PATH}`),
       });
-    let restored: Restored = { fileCount: 0, sizeBytes: 0 };
+    let restored: RestoreTotals = { fileCount: 0, sizeBytes: 0 };
     const onLine = (line: string) => {
       const { data } = restoreStatus.safeParse(parseJson(line));
       if (!data) return;
@@ -199,7 +199,7 @@ export class JobRestic implements Restic {
   /**
    * Marks the backup before removing it, because a removal waits for all running backups and may be refused.
    */
-  async disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean> {
+  async invalidate(ctx: Ctx, repository: Repository, id: string): Promise<boolean> {
     const hasWorked = (work: Promise<unknown>) =>
       work.then(
         () => true,
@@ -278,7 +278,7 @@ function markCommand(id: string): ResticCommand {
 }
 
 /** Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and mode back. */
-function restoreCommand(request: RestoreRequest): ResticCommand {
+function restoreCommand(request: ResticRestoreRequest): ResticCommand {
   const { dataDirectory, deletesOthers = false, id, paths = ['/'], verifies = false } = request;
   if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
   const includes = paths.map((one) => `--include=${pathInBackup(one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);

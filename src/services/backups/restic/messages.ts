@@ -34,7 +34,7 @@ export const backupSummary = totals.extend({
   backup_start: time,
 });
 /** What a backup has saved. */
-export type BackupSummary = z.infer<typeof backupSummary>;
+export type ResticSummary = z.infer<typeof backupSummary>;
 
 /** The progress of `restore`, and its last line. */
 export const restoreStatus = z.object({

@@ -17,7 +17,7 @@ import type { JobFile } from '../../../dataplane/jobs/jobs.js';
 import { AppError, type ErrorCode } from '../../../errors.js';
 import type { RepositoryRecord } from '../repositories/repository-record.js';
 import type { Backup, BackupIdentity } from '../format.js';
-import type { VolumeImage } from './image.js';
+import type { BackupImage } from './image.js';
 
 /** A repository with its secrets. Never log it, and never put it into the parameters of an operation: use its name there. */
 export type Repository = RepositoryRecord;
@@ -87,14 +87,14 @@ export interface BackupRequest {
   /** The directory of the host that becomes `/data`. A project has none. */
   readonly dataDirectory?: string | undefined;
   /** In place of `dataDirectory`: the copy of a volume, whose files become `/data`. */
-  readonly image?: VolumeImage | undefined;
+  readonly image?: BackupImage | undefined;
   /** Files below `/openebs` and `/files` (format.ts). */
   readonly files: readonly JobFile[];
   readonly onProgress?: OnProgress | undefined;
 }
 
 /** What to restore of the backup of a volume, and where. */
-export interface RestoreRequest {
+export interface ResticRestoreRequest {
   readonly id: string;
   /** The directory of the host that gets the content of `/data`, and also its owner, mode and attributes. */
   readonly dataDirectory: string;
@@ -108,7 +108,7 @@ export interface RestoreRequest {
 }
 
 /** What a restore has written, or has found in place. */
-export interface Restored {
+export interface RestoreTotals {
   /** Counts directories and links, too. */
   readonly fileCount: number;
   readonly sizeBytes: number;
@@ -148,7 +148,7 @@ export interface Restic {
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
   /** Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them. */
-  restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored>;
+  restore(ctx: Ctx, repository: Repository, request: ResticRestoreRequest): Promise<RestoreTotals>;
   /** Returns the text of a file in a backup. */
   readFile(ctx: Ctx, repository: Repository, request: FileRequest): Promise<string>;
   /** Returns those of these paths in the volume that its backup has, and for a directory also what is directly in it. */
@@ -161,7 +161,7 @@ export interface Restic {
    */
   repair(ctx: Ctx, repository: Repository): Promise<string[]>;
   /** Takes a backup that may lack files out of `list`, also in an append-only repository. Returns false if that fails. */
-  disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
+  invalidate(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
   /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */
   forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void>;
   /** Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day at most. */

@@ -9,7 +9,7 @@ const SERIES_GAP_MS = 150_000;
  * Decides when a command should give up. It decides only when a request fails, never during one: on a slow
  * connection, a successful request can take many minutes.
  */
-export class Retries {
+export class ResticRetries {
   /** What restic has said about its last failed request. */
   lastError = 'no answer';
   readonly #limitMs: number;
@@ -25,7 +25,7 @@ export class Retries {
    * Takes a line of standard error. Returns true if requests have failed for too long, or with a permanent
    * error.
    */
-  isHopelessAfter(line: string): boolean {
+  shouldGiveUpAfter(line: string): boolean {
     if (line.includes('operation successful after')) this.#lastAt = -Infinity;
     if (!line.includes('returned error, retrying')) return false;
     this.lastError = line.replace(/ returned error, retrying after \S+/, ':');

@@ -9,7 +9,7 @@ import type { RestoreRequest } from './restore-requests.js';
 export type Selection = Pick<RestoreRequest, 'volume' | 'project' | 'atMs' | 'ids'>;
 
 /** The backups to restore. */
-export interface Choice {
+export interface ChosenBackups {
   readonly volumes: readonly Backup[];
   readonly projects: readonly Backup[];
   readonly notes: readonly string[];
@@ -18,18 +18,18 @@ export interface Choice {
 }
 
 /** What a repository has, and what the cluster has now. */
-export interface Stock {
+export interface BackupInventory {
   /** Name of the repository. */
   readonly repository: string;
   /** The oldest is first. */
   readonly backups: readonly Backup[];
   readonly nowMs: number;
   /** Returns the volume that has this name now. */
-  readonly presentOf: (volume: string) => Origin | undefined;
+  readonly presentOf: (volume: string) => BackupOrigin | undefined;
 }
 
 /** Tells volumes with one name apart. */
-export type Origin = Pick<Backup, 'lineage' | 'source'>;
+export type BackupOrigin = Pick<Backup, 'lineage' | 'source'>;
 
 const CLOCK_TOLERANCE_MS = 10 * 60_000;
 
@@ -37,9 +37,9 @@ const CLOCK_TOLERANCE_MS = 10 * 60_000;
  * Chooses the newest backup of each selected volume, and the files of its project that belong to it.
  * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name; `invalid_argument`
  */
-export function chooseBackups(stock: Stock, selection: Selection): Choice {
-  const wanted = backupsOf(stock.backups, selection);
-  if (wanted.length === 0) throw nothingError(stock, selection);
+export function chooseBackups(inventory: BackupInventory, selection: Selection): ChosenBackups {
+  const wanted = backupsOf(inventory.backups, selection);
+  if (wanted.length === 0) throw nothingError(inventory, selection);
   const named = selection.ids.map((id) => findById(wanted, id));
   const isNamed = (backup: Backup) => named.some((one) => one === backup || isSameRun(one, backup));
   const eligible = upTo(wanted, selection.atMs, isNamed);
@@ -47,7 +47,7 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
   const notes: string[] = [];
   const problems: string[] = [];
   for (const [name, backups] of byName(eligible, 'volume')) {
-    const chosen = backups.findLast(isNamed) ?? newestUnlessAmbiguous(backups, stock.presentOf(name));
+    const chosen = backups.findLast(isNamed) ?? newestUnlessAmbiguous(backups, inventory.presentOf(name));
     if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
     else volumes.push(chosen);
     if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
@@ -56,7 +56,7 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
       );
   }
   if (problems.length > 0 && !wantsAll(selection)) throw new AppError('conflict', problems.join('\n'));
-  const tooNew = describeTooNew(stock, selection, wanted, eligible);
+  const tooNew = describeTooNew(inventory, selection, wanted, eligible);
   const projects = [...byName(eligible, 'project').values()].flatMap((all) => filesFor(volumes, all) ?? []);
   return {
     volumes,
@@ -66,7 +66,7 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
       ...tooNew.notes,
       ...describeMixedRuns(volumes),
       ...describeFailedRuns(volumes, eligible),
-      ...describeFuture(volumes, stock),
+      ...describeFuture(volumes, inventory),
     ],
     problems: [...problems, ...tooNew.problems],
   };
@@ -82,17 +82,17 @@ export function newerBackups(
     new Map(
       backupsOf(all, selection)
         .filter(({ time }) => Date.parse(time) <= (selection.atMs ?? Infinity))
-        .map((one) => [subjectOf(one), one]),
+        .map((one) => [backupSubjectOf(one), one]),
     );
   const rivals = newestIn(own);
   return [...newestIn(others).values()].filter((one) => {
-    const rival = rivals.get(subjectOf(one));
+    const rival = rivals.get(backupSubjectOf(one));
     return rival === undefined || Date.parse(one.time) > Date.parse(rival.time);
   });
 }
 
 /** Names what a backup is of, such as `volume db`. */
-export function subjectOf({ type, name }: Backup): string {
+export function backupSubjectOf({ type, name }: Backup): string {
   return `${type} ${name}`;
 }
 
@@ -156,7 +156,10 @@ function byName(backups: readonly Backup[], type: Backup['type']): Map<string, B
  *   another cluster.
  * - The newest backup may be of a test copy.
  */
-function newestUnlessAmbiguous(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
+function newestUnlessAmbiguous(
+  backups: readonly Backup[],
+  present: BackupOrigin | undefined,
+): Backup | undefined {
   const newest = newestOf(backups);
   if (newest === undefined || newest.lineage !== backups[0]?.lineage) return undefined;
   const series = backups.filter(({ lineage }) => lineage === newest.lineage);
@@ -166,7 +169,11 @@ function newestUnlessAmbiguous(backups: readonly Backup[], present: Origin | und
 }
 
 /** A restored volume may be only a test copy if its original still exists, or has made backups since. */
-function mayBeOfTestCopy(newest: Backup, series: readonly Backup[], present: Origin | undefined): boolean {
+function mayBeOfTestCopy(
+  newest: Backup,
+  series: readonly Backup[],
+  present: BackupOrigin | undefined,
+): boolean {
   const { lineage, source = lineage } = newest;
   if (source === lineage || source === present?.source) return false;
   const first = series.findIndex((one) => one.source === source);
@@ -176,7 +183,7 @@ function mayBeOfTestCopy(newest: Backup, series: readonly Backup[], present: Ori
   );
 }
 
-function originOf({ lineage, source = lineage }: Origin): string {
+function originOf({ lineage, source = lineage }: BackupOrigin): string {
   return `${lineage} ${source}`;
 }
 
@@ -193,17 +200,17 @@ function newestOf(backups: readonly Backup[]): Backup | undefined {
  * and current data.
  */
 function describeTooNew(
-  stock: Stock,
+  inventory: BackupInventory,
   selection: Selection,
   wanted: readonly Backup[],
   eligible: readonly Backup[],
-): Pick<Choice, 'notes' | 'problems'> {
+): Pick<ChosenBackups, 'notes' | 'problems'> {
   const notes: string[] = [];
   const problems: string[] = [];
   for (const name of byName(wanted, 'volume').keys()) {
     if (eligible.some((one) => one.type === 'volume' && one.name === name)) continue;
     const text = `volume ${name} has no backup from before ${timeOf(selection.atMs ?? 0)}`;
-    if (wantsAll(selection) || stock.presentOf(name) === undefined)
+    if (wantsAll(selection) || inventory.presentOf(name) === undefined)
       notes.push(`${text}, and is not restored`);
     else
       problems.push(
@@ -213,7 +220,7 @@ function describeTooNew(
   return { notes, problems };
 }
 
-function describeFuture(volumes: readonly Backup[], { nowMs }: Stock): string[] {
+function describeFuture(volumes: readonly Backup[], { nowMs }: BackupInventory): string[] {
   return volumes
     .filter(({ time }) => Date.parse(time) > nowMs + CLOCK_TOLERANCE_MS)
     .map(
@@ -271,7 +278,7 @@ function describeMixedRuns(volumes: readonly Backup[]): string[] {
 }
 
 /** Compose puts the name of the project before that of a volume, which users often leave out. */
-function nothingError({ repository, backups }: Stock, { volume, project }: Selection): AppError {
+function nothingError({ repository, backups }: BackupInventory, { volume, project }: Selection): AppError {
   const name = volume ?? project;
   if (name === undefined) return new AppError('not_found', `repository ${repository} has no backups`);
   const type = volume === undefined ? 'project' : 'volume';

@@ -68,7 +68,7 @@ async function read<Description>(
 }
 
 /** Where a new volume goes. */
-export interface Destination {
+export interface RestoreDestination {
   readonly name: string;
   /** What the user has chosen. */
   readonly node: string | undefined;
@@ -97,7 +97,11 @@ export interface Recreation {
 }
 
 /** Adapts the description of a volume to a cluster that may have other pools and repositories than the former one. */
-export function recreationOf(backup: Backup, description: VolumeDescription, to: Destination): Recreation {
+export function recreationOf(
+  backup: Backup,
+  description: VolumeDescription,
+  to: RestoreDestination,
+): Recreation {
   const options: Texts = {};
   const notes: string[] = [];
   for (const [name, text] of Object.entries(description.options)) {
@@ -126,7 +130,7 @@ export function recreationOf(backup: Backup, description: VolumeDescription, to:
   };
 }
 
-function obstacleOf(name: string, text: string, to: Destination): string | null {
+function obstacleOf(name: string, text: string, to: RestoreDestination): string | null {
   if (!to.knownOptions.includes(name)) return 'this version does not restore it';
   if (name === volumeOptions.pool.name && to.pool === undefined && !to.hasPool(text))
     return 'its host has no such pool, so it is in the default one';

@@ -22,7 +22,7 @@ import type { Backup, VolumeDescription } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
-import { chooseBackups, newerBackups, subjectOf, wantsAll } from './choice.js';
+import { chooseBackups, newerBackups, backupSubjectOf, wantsAll } from './choice.js';
 import { type OpenBackup, readProjectBackup, readVolumeDescription, recreationOf } from './descriptions.js';
 import {
   type Extraction,
@@ -63,7 +63,7 @@ interface Planning {
 
 /** The result of searching the other repositories for newer backups. */
 interface Elsewhere {
-  /** The `subjectOf` each backup that is newer in another repository. */
+  /** The `backupSubjectOf` each backup that is newer in another repository. */
   readonly newer: string[];
   readonly notes: string[];
   readonly problems: string[];
@@ -101,7 +101,8 @@ export class Restores implements RestoreRequests {
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
       throw new AppError('conflict', elsewhere.problems.join('\n'));
     const isCurrent = (backup: Backup) =>
-      !elsewhere.newer.includes(subjectOf(backup)) || request.ids.some((id) => backup.id.startsWith(id));
+      !elsewhere.newer.includes(backupSubjectOf(backup)) ||
+      request.ids.some((id) => backup.id.startsWith(id));
     const choice = chooseBackups(
       { repository: repository.name, backups, nowMs: Date.now(), presentOf },
       request,
@@ -242,10 +243,10 @@ export class Restores implements RestoreRequests {
           return [];
         });
       const newer = newerBackups(backups, listed, request);
-      found.newer.push(...newer.map(subjectOf));
+      found.newer.push(...newer.map(backupSubjectOf));
       const needed = newer.filter((one) => one.type === 'volume' && !isLeftAlone(one));
       const text =
-        `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(subjectOf))}: ` +
+        `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(backupSubjectOf))}: ` +
         `repeat the command with --repo ${other.name}, or with --repo ${used.name} for what that one has`;
       if (needed.length > 0) found.problems.push(text);
       else if (newer.length > 0) found.notes.push(text);

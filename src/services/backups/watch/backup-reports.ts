@@ -30,11 +30,11 @@ export interface BackupReports {
    * Call it after restoring a backup of the volume's own lineage. That backup becomes its last one, unless it
    * has a newer one.
    */
-  restored(ctx: Ctx, restored: RestoredVolume): Promise<void>;
+  restored(ctx: Ctx, restored: RestoreReport): Promise<void>;
 }
 
 /** A volume with the backup from which it was restored. */
-export interface RestoredVolume extends VolumeBackup {
+export interface RestoreReport extends VolumeBackup {
   /** The values of `backup` and `backup-verify` at the time of that backup. */
   readonly formerSchedules?: Readonly<Record<string, string>> | undefined;
 }

@@ -7,7 +7,7 @@ import { backupHealthOfAll, describeDrop, releasedUpTo } from '../backup-health.
 import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { BackupReports, FailedRun, RestoredVolume, VolumeBackup } from './backup-reports.js';
+import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import type { CachedRecords } from '../records.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
@@ -24,7 +24,7 @@ export interface ReportsDeps {
  */
 const MAX_REASON_LENGTH = 1000;
 /** For the same reason, a record names only this many of the oldest drops, and the newest one. */
-const MOST_OLD_DROPS = 4;
+const MAX_OLD_DROPS = 4;
 
 export class Reports implements BackupReports {
   readonly #deps: ReportsDeps;
@@ -84,7 +84,7 @@ export class Reports implements BackupReports {
     const known = (record && summaryOf(record).drops) ?? [];
     if (known.length + found.length === 0) return;
     const drops = found
-      .filter((drop, index) => index < MOST_OLD_DROPS || drop === found.at(-1))
+      .filter((drop, index) => index < MAX_OLD_DROPS || drop === found.at(-1))
       .map((drop) => sizeDropOf(drop, repository));
     // Notifies before writing the record, so that a crash duplicates the notification instead of losing it.
     for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
@@ -98,7 +98,7 @@ export class Reports implements BackupReports {
     });
   }
 
-  async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoredVolume): Promise<void> {
+  async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoreReport): Promise<void> {
     await this.#change(ctx, volume, (now) =>
       now.last && Date.parse(now.last.at) > Date.parse(backup.at)
         ? now

@@ -7,7 +7,7 @@ import { formatSize } from '../../../lib/size.js';
 import { isAborted, sleep } from '../../../lib/sleep.js';
 
 /** What a verification will take, and from where. */
-export interface SpaceNeed {
+export interface VerificationSpace {
   readonly pool: Pool;
   /** The name of this host. */
   readonly host: string;
@@ -26,7 +26,7 @@ const REMEDY = 'Make room, or use another place: "docker openebs backup verify" 
 export async function withinHalfOfPool(
   ctx: Ctx,
 
-  { pool, host, bytes }: SpaceNeed,
+  { pool, host, bytes }: VerificationSpace,
   work: (ctx: Ctx) => Promise<void>,
 ): Promise<void> {
   const spareBytes = async () => -shortfallOf(await pool.disk());

@@ -8,16 +8,16 @@ import { keys } from '../../../cluster/state/keys.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 import { evictionFrom } from '../takeover/evictions.js';
-import { begun, type Presence } from './record-changes.js';
+import { newRecord, type LocalProject } from './record-changes.js';
 import { failoverKeys } from '../keys.js';
 
 /** Takes the record, and evicts the old host. Otherwise that host or its standby would start older containers on the newer data. */
-export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presence: Presence): Promise<void> {
+export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, local: LocalProject): Promise<void> {
   const { failovers, node, records } = deps;
-  const known = failovers.get(presence.name);
-  if (known === null || !isReplaced(deps, known, presence)) return;
+  const known = failovers.get(local.name);
+  if (known === null || !isReplaced(deps, known, local)) return;
   const adopt = (now: FailoverRecord | null) =>
-    now?.node === known.node && isReplaced(deps, now, presence) ? begun(presence, node, now.number) : now;
+    now?.node === known.node && isReplaced(deps, now, local) ? newRecord(local, node, now.number) : now;
   const absent = [keys.alive(known.node), failoverKeys.projectEviction(node, known.name)];
   await failovers.change(ctx, known.name, adopt, {
     if: absent.map((key) => ({ key, absent: true })),
@@ -29,7 +29,7 @@ export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, presenc
 function isReplaced(
   { liveness, node, records }: FailoverDeps,
   record: FailoverRecord,
-  here: Presence,
+  here: LocalProject,
 ): boolean {
   if (record.node === node || !isUnavailable(liveness, record.node)) return false;
   if (record.running.length === 0 || here.running.length === 0) return false;

@@ -7,11 +7,11 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
 import type { ProtectionDeps } from './deps.js';
 import type { Assessment } from './needs.js';
-import type { Cover } from './record-changes.js';
+import type { StandbyAssignment } from './record-changes.js';
 import { checkRoute } from './routes.js';
 
 /** A project that needs a standby. */
-export interface Search {
+export interface StandbySearch {
   readonly record: FailoverRecord;
   readonly assessment: Assessment;
   readonly last: Delivered | null;
@@ -31,8 +31,8 @@ export interface FailedCopy {
 }
 
 /** The standby, or the reasons for none. */
-export interface Choice {
-  readonly cover: Cover;
+export interface StandbyChoice {
+  readonly assignment: StandbyAssignment;
   readonly delivered: Delivered | null;
 }
 
@@ -52,16 +52,23 @@ interface Candidate {
 
 const HOST_POLL_MS = 1000;
 const FAILED_COPY_MS = 300_000;
-const MOST_PROBLEMS = 20;
+const MAX_PROBLEMS = 20;
 
 /** Tries one host after the other, and sends the bundle only to the one that it chooses. */
-export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Search): Promise<Choice> {
+export async function chooseStandby(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  search: StandbySearch,
+): Promise<StandbyChoice> {
   const { record, assessment, last } = search;
-  const none = (problems: readonly string[], kept: Pick<Cover, 'standby' | 'version'> | null = null) => ({
-    cover: {
+  const none = (
+    problems: readonly string[],
+    kept: Pick<StandbyAssignment, 'standby' | 'version'> | null = null,
+  ) => ({
+    assignment: {
       standby: kept?.standby ?? null,
       version: kept?.version ?? null,
-      problems: problems.slice(0, MOST_PROBLEMS),
+      problems: problems.slice(0, MAX_PROBLEMS),
     },
     delivered: last,
   });
@@ -71,8 +78,8 @@ export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Sear
   for (const candidate of await rankCandidates(ctx, deps, search)) {
     const result = await tryHost(ctx, deps, search, candidate);
     if ('version' in result) {
-      const cover = { standby: candidate.host, version: result.version, problems: quorumProblems(deps) };
-      return { cover, delivered: result };
+      const assignment = { standby: candidate.host, version: result.version, problems: quorumProblems(deps) };
+      return { assignment, delivered: result };
     }
     problems.push(...result.reasons);
     // Keeps an unreachable standby: it may return after this host is lost, and still has its bundle.
@@ -87,7 +94,7 @@ export async function chooseStandby(ctx: Ctx, deps: ProtectionDeps, search: Sear
 async function rankCandidates(
   ctx: Ctx,
   deps: ProtectionDeps,
-  { record, assessment }: Search,
+  { record, assessment }: StandbySearch,
 ): Promise<Candidate[]> {
   const { constraints, storingNodes } = assessment;
   const workload = { ...anywhere, constraints, name: record.name, needs: {} };
@@ -113,7 +120,7 @@ async function rankCandidates(
 async function tryHost(
   ctx: Ctx,
   deps: ProtectionDeps,
-  search: Search,
+  search: StandbySearch,
   candidate: Candidate,
 ): Promise<Delivered | Refusal> {
   const { host: node } = candidate;
@@ -145,7 +152,7 @@ async function tryHost(
 async function checkAndDeliver(
   ctx: Ctx,
   deps: ProtectionDeps,
-  search: Search,
+  search: StandbySearch,
   node: string,
 ): Promise<Delivered | Refusal> {
   const { assessment, failedCopies, last } = search;

@@ -23,7 +23,7 @@ export interface Delivered {
 }
 
 /** A host that has agreed to be the standby. */
-export interface Recipient {
+export interface DeliveryTarget {
   readonly node: string;
   readonly verdict: Verdict;
   /** What this process has sent last for the project, to any host. */
@@ -38,7 +38,7 @@ export async function deliver(
   ctx: Ctx,
   deps: ProtectionDeps,
   assessment: Assessment,
-  { node, verdict, last }: Recipient,
+  { node, verdict, last }: DeliveryTarget,
 ): Promise<Delivered> {
   const { name, containers } = assessment.observed;
   const images = containers.map(({ image }) => image);

@@ -43,7 +43,7 @@ const NVIDIA_DEVICE = '/dev/nvidiactl';
 /** Where Compose puts secrets, unless they have a target. */
 const SECRETS = '/run/secrets';
 /** Limits what a chain of `include` adds. */
-const MOST_COMPOSE_FILES = 50;
+const MAX_COMPOSE_FILES = 50;
 
 /** Reads what the containers mount. */
 export async function readMountedFiles(
@@ -107,7 +107,7 @@ export async function readComposeFiles(
   const { source } = await observeContainers(ctx, deps, observed.name);
   const archives = new Map<string, Buffer>();
   const read = async (path: string) => {
-    if (archives.size >= MOST_COMPOSE_FILES || OF_EACH_HOST.test(path)) return '';
+    if (archives.size >= MAX_COMPOSE_FILES || OF_EACH_HOST.test(path)) return '';
     const isFile = (await deps.hosts.kindOf(ctx, deps.node, path)) === 'file';
     const archive = isFile ? await deps.hosts.pack(ctx, path) : null;
     if (archive) archives.set(path, archive);

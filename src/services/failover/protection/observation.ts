@@ -10,7 +10,7 @@ import { observeObjects } from '../../projects/observation.js';
 import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
-import { membersOf } from '../members.js';
+import { inspectContainersOf } from '../members.js';
 import { projectOf } from '../../projects/project-locks.js';
 
 /** One container with the value `true` asks for the failover of its whole project. */
@@ -36,7 +36,7 @@ export function asksForFailover(container: Container): boolean {
 
 /** Returns null if this host has no container of that name or project that asks for failover. */
 export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Observed | null> {
-  const members = await membersOf(ctx, deps, name);
+  const members = await inspectContainersOf(ctx, deps, name);
   const asking = members.filter(asksForFailover);
   if (asking.length === 0) return null;
   const labelProblems = await labelProblemsOf(ctx, deps, asking);

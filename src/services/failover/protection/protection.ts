@@ -35,12 +35,12 @@ import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
 import { QUEUE_PACE } from './pace.js';
 import {
-  type Cover,
+  type StandbyAssignment,
   hasNewContainer,
-  type Presence,
-  presenceOf,
-  withCover,
-  withPresence,
+  type LocalProject,
+  localProjectOf,
+  withAssignment,
+  withLocalProject,
 } from './record-changes.js';
 import { Standby } from './standby.js';
 import { failoverKeys } from '../keys.js';
@@ -51,7 +51,7 @@ const UNPROTECTED_MS = 15_000;
 /** The end of an operation causes no event of Docker. */
 const INTERRUPTED_MS = 10_000;
 /** This check reads only memory. */
-const SURROUNDINGS_MS = 1000;
+const POLL_MS = 1000;
 /** `kill` is included because users send a signal to make a container reload its changed files. */
 const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
 
@@ -74,10 +74,10 @@ export class Protection {
   readonly #projects = new Map<string, Project>();
   readonly #searches: WorkQueue;
   readonly #recordings: WorkQueue;
-  readonly #supplies: WorkQueue;
+  readonly #preparations: WorkQueue;
   readonly #watch: WorkQueue;
   readonly #standby: Standby;
-  #surroundings = '';
+  #clusterState = '';
 
   constructor(ctx: Ctx, deps: ProtectionDeps) {
     this.#ctx = ctx;
@@ -88,8 +88,8 @@ export class Protection {
       new WorkQueue(ctx, { what, run, ...QUEUE_PACE });
     this.#searches = queue('list the containers that ask for failover', () => this.#search());
     this.#recordings = queue('record a project for its failover', (name) => this.#record(name));
-    this.#supplies = queue('find a standby', (name) => this.#supply(name));
-    this.#watch = queue('watch the standbys', () => Promise.resolve(this.#followSurroundings()));
+    this.#preparations = queue('find a standby', (name) => this.#prepareStandby(name));
+    this.#watch = queue('watch the standbys', () => Promise.resolve(this.#followClusterState()));
     deps.failovers.onChange((name) => {
       if (this.#recordings.has(name) || this.#isAboutThisHost(deps.failovers.get(name))) this.check(name);
     });
@@ -106,13 +106,13 @@ export class Protection {
   }
 
   /** Follows Docker's events. The stream begins with a gap. */
-  hear(item: StreamItem): void {
-    this.#standby.hear(item);
-    if (item.kind === 'event') this.#hearEvent(item.event);
+  onEvent(item: StreamItem): void {
+    this.#standby.onEvent(item);
+    if (item.kind === 'event') this.#onDockerEvent(item.event);
     else if (item.gap.reason !== 'renewed') this.#searches.add('');
   }
 
-  #hearEvent({ type, action, attributes }: DockerEvent): void {
+  #onDockerEvent({ type, action, attributes }: DockerEvent): void {
     if (type === 'network')
       for (const [name, { observed }] of this.#projects)
         if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
@@ -136,29 +136,29 @@ export class Protection {
 
   async #record(name: string): Promise<number | null> {
     const [ctx, deps] = [this.#ctx, this.#deps];
-    if (!deps.isSettled(name)) return SURROUNDINGS_MS;
+    if (!deps.isSettled(name)) return POLL_MS;
     // Reads the record first: if a takeover ends during the observation, the observation may miss its
     // containers.
     const before = deps.failovers.get(name);
     const observed = await observe(ctx, deps, name);
-    const presence = observed && (await presenceNow(ctx, deps, observed, before));
-    if (before?.node === deps.node && !hasNewContainer(before, presence)) await deps.disks.require(ctx);
-    if (presence) await adoptIfStartedByHand(ctx, deps, presence);
-    const isConcerned = presence !== null || this.#isAboutThisHost(before);
-    const record = isConcerned ? await this.#write(name, presence, before) : null;
+    const local = observed && (await readLocalProject(ctx, deps, observed, before));
+    if (before?.node === deps.node && !hasNewContainer(before, local)) await deps.disks.require(ctx);
+    if (local) await adoptIfStartedByHand(ctx, deps, local);
+    const isConcerned = local !== null || this.#isAboutThisHost(before);
+    const record = isConcerned ? await this.#write(name, local, before) : null;
     this.#follow(name, isProtectable(record, deps.node) ? observed : null);
-    return pauseAfter(before?.node === deps.node ? before.takeover : undefined, presence);
+    return pauseAfter(before?.node === deps.node ? before.takeover : undefined, local);
   }
 
   async #write(
     name: string,
-    presence: Presence | null,
+    local: LocalProject | null,
     before: FailoverRecord | null,
   ): Promise<FailoverRecord | null> {
     const { failovers, isSettled, node, records } = this.#deps;
     const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
     const change = (record: FailoverRecord | null) =>
-      before?.takeover || !isSettled(name) ? record : withPresence(record, presence, writer);
+      before?.takeover || !isSettled(name) ? record : withLocalProject(record, local, writer);
     const record = await failovers.change(this.#ctx, name, change, {
       // Checks the eviction in the transaction: the cache of a host that was cut off may not have it yet.
       if: [{ key: failoverKeys.projectEviction(node, name), absent: true }],
@@ -178,30 +178,33 @@ export class Protection {
       return;
     }
     this.#projects.set(name, Object.assign(this.#projects.get(name) ?? {}, { observed }));
-    this.#supplies.add(name);
+    this.#preparations.add(name);
     this.#watch.add('');
   }
 
-  async #supply(name: string): Promise<number | null> {
+  async #prepareStandby(name: string): Promise<number | null> {
     const { failovers, node } = this.#deps;
     const [project, record] = [this.#projects.get(name), failovers.get(name)];
     if (!project || !record || !isProtectable(record, node)) return null;
-    const presence = presenceOf(project.observed);
-    const cover = await this.#findCover(project, record).catch((reason: unknown) => {
+    const local = localProjectOf(project.observed);
+    const assignment = await this.#findStandby(project, record).catch((reason: unknown) => {
       // An engine that stops or restarts changes nothing about the standby.
       if (hasCode(reason, 'unavailable', 'canceled')) throw reason;
       return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
     });
     await this.#deps.disks.require(this.#ctx);
     const after = await failovers.change(this.#ctx, name, (now) =>
-      now?.number === record.number ? withCover(now, presence, cover, node) : now,
+      now?.number === record.number ? withAssignment(now, local, assignment, node) : now,
     );
-    const isNews = !isDeepStrictEqual([cover.standby, cover.problems], [record.standby, record.problems]);
-    if (isNews && isDeepStrictEqual(after?.problems, cover.problems)) this.#report(name, cover);
-    return cover.problems.length > 0 ? UNPROTECTED_MS : null;
+    const isNews = !isDeepStrictEqual(
+      [assignment.standby, assignment.problems],
+      [record.standby, record.problems],
+    );
+    if (isNews && isDeepStrictEqual(after?.problems, assignment.problems)) this.#report(name, assignment);
+    return assignment.problems.length > 0 ? UNPROTECTED_MS : null;
   }
 
-  async #findCover(project: Project, record: FailoverRecord): Promise<Cover> {
+  async #findStandby(project: Project, record: FailoverRecord): Promise<StandbyAssignment> {
     const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
     const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
     // Reads the Compose files only when the containers change. Later edits do not describe the running
@@ -219,12 +222,12 @@ export class Protection {
         .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)
         .reduce((sum, [, { memoryBytes = 0 }]) => sum + memoryBytes, 0);
     const search = { record, assessment, last: project.delivered ?? null, promisedBytes, failedCopies };
-    const { cover, delivered } = await chooseStandby(ctx, deps, search);
+    const { assignment, delivered } = await chooseStandby(ctx, deps, search);
     project.delivered = delivered;
-    return cover;
+    return assignment;
   }
 
-  #report(name: string, { standby, problems }: Cover): void {
+  #report(name: string, { standby, problems }: StandbyAssignment): void {
     const { events, records } = this.#deps;
     const [log, reason] = [this.#ctx.log, problems.join('; ')];
     const attributes = reason === '' ? { standby: records.nodeName(standby ?? '') } : { reason };
@@ -239,7 +242,7 @@ export class Protection {
   }
 
   /** Chooses all standbys again when a host comes or goes, or a volume has moved. */
-  #followSurroundings(): number | null {
+  #followClusterState(): number | null {
     const { etcdHosts, failovers, liveness, records } = this.#deps;
     const names = [...this.#projects.keys()];
     const volumes = names.flatMap((name) => failovers.get(name)?.volumes ?? []);
@@ -248,9 +251,9 @@ export class Protection {
       volumes.flatMap((name) => records.readableVolume(name) ?? []).map(storingNode),
       etcdHosts(),
     ]);
-    if (now !== this.#surroundings) for (const name of names) this.#supplies.add(name);
-    this.#surroundings = now;
-    return names.length > 0 ? msToBeat(SURROUNDINGS_MS) : null;
+    if (now !== this.#clusterState) for (const name of names) this.#preparations.add(name);
+    this.#clusterState = now;
+    return names.length > 0 ? msToBeat(POLL_MS) : null;
   }
 }
 
@@ -263,25 +266,25 @@ async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<str
 }
 
 /** Reads the running operations only if a container has stopped. */
-async function presenceNow(
+async function readLocalProject(
   ctx: Ctx,
   deps: ProtectionDeps,
   observed: Observed,
   before: FailoverRecord | null,
-): Promise<Presence> {
-  const presence = presenceOf(observed);
+): Promise<LocalProject> {
+  const local = localProjectOf(observed);
   const hasStopped =
-    before?.node === deps.node && before.running.some((name) => !presence.running.includes(name));
-  return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
+    before?.node === deps.node && before.running.some((name) => !local.running.includes(name));
+  return { ...local, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
 }
 
 /**
  * Returns the time until the next check of the project.
  * @param takeover only if this host is taking the project over
  */
-function pauseAfter(takeover: FailoverRecord['takeover'], presence: Presence | null): number | null {
-  if (takeover) return takeover.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
-  return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
+function pauseAfter(takeover: FailoverRecord['takeover'], local: LocalProject | null): number | null {
+  if (takeover) return takeover.state === 'starting' ? POLL_MS : RECHECK_MS;
+  return local && (local.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
 }
 
 function isProtectable(record: FailoverRecord | null, node: string): boolean {

@@ -5,7 +5,7 @@ import type { FailoverRecord } from '../failover-record.js';
 import type { Observed } from './observation.js';
 
 /** The containers and volumes that a project has on one host. */
-export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes'> {
+export interface LocalProject extends Pick<FailoverRecord, 'name' | 'running' | 'volumes'> {
   /** The IDs of its containers. */
   readonly containers: readonly string[];
   readonly unstarted: readonly string[];
@@ -14,7 +14,7 @@ export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'vol
 }
 
 /** The result of the search for a standby. */
-export type Cover = Pick<FailoverRecord, 'standby' | 'version' | 'problems'>;
+export type StandbyAssignment = Pick<FailoverRecord, 'standby' | 'version' | 'problems'>;
 
 /** The host that writes. */
 export interface Writer {
@@ -23,7 +23,7 @@ export interface Writer {
 }
 
 /** Leaves out the secrets. */
-export function presenceOf(observed: Observed): Presence {
+export function localProjectOf(observed: Observed): LocalProject {
   const { name, containers, unstarted } = observed;
   return {
     name,
@@ -39,23 +39,23 @@ export function presenceOf(observed: Observed): Presence {
  * Returns the record after a host has inspected its containers; the same object if nothing changes.
  * @param presence null if the host has no such project
  */
-export function withPresence(
+export function withLocalProject(
   record: FailoverRecord | null,
-  presence: Presence | null,
+  local: LocalProject | null,
   writer: Writer,
 ): FailoverRecord | null {
   const { node } = writer;
-  const running = presence && presence.running.length > 0 ? presence : null;
-  if (record === null) return running && begun(running, node, 0);
+  const running = local && local.running.length > 0 ? local : null;
+  if (record === null) return running && newRecord(running, node, 0);
   if (record.takeover) return record;
-  if (record.node === node) return presence && updated(record, presence);
-  if (running && isAbandoned(record, writer)) return begun(running, node, record.number);
+  if (record.node === node) return local && updated(record, local);
+  if (running && isAbandoned(record, writer)) return newRecord(running, node, record.number);
   return withNamesake(record, node, running !== null);
 }
 
 /** Returns the record of a project that has no standby yet. */
-export function begun(presence: Presence, node: string, number: number): FailoverRecord {
-  const { name, running, volumes, containers } = presence;
+export function newRecord(local: LocalProject, node: string, number: number): FailoverRecord {
+  const { name, running, volumes, containers } = local;
   const facts = { name, running, volumes, observed: { node, containers } };
   return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
 }
@@ -68,7 +68,7 @@ function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }
   return running.length === 0 || (version === null && !isOfCluster(node));
 }
 
-function updated(record: FailoverRecord, now: Presence): FailoverRecord {
+function updated(record: FailoverRecord, now: LocalProject): FailoverRecord {
   const { containers, isInterrupted, unstarted, volumes } = now;
   const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
   const running = [...new Set([...now.running, ...waiting])].toSorted();
@@ -82,11 +82,11 @@ function updated(record: FailoverRecord, now: Presence): FailoverRecord {
 }
 
 /** True if the host has created a container since it has last written the record. */
-export function hasNewContainer({ node, observed }: FailoverRecord, now: Presence | null): boolean {
+export function hasNewContainer({ node, observed }: FailoverRecord, now: LocalProject | null): boolean {
   return observed?.node === node && now?.containers.some((id) => !observed.containers.includes(id)) === true;
 }
 
-function describes({ observed }: FailoverRecord, { containers }: Presence): boolean {
+function describes({ observed }: FailoverRecord, { containers }: LocalProject): boolean {
   return isDeepStrictEqual(observed?.containers, containers);
 }
 
@@ -96,15 +96,15 @@ function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean)
 }
 
 /** Returns the record with a standby. It returns the same object if the project has changed or left since the search began. */
-export function withCover(
+export function withAssignment(
   record: FailoverRecord | null,
-  presence: Presence,
-  cover: Cover,
+  local: LocalProject,
+  assignment: StandbyAssignment,
   node: string,
 ): FailoverRecord | null {
   if (record?.node !== node || record.takeover) return record;
-  if (!describes(record, presence)) return record;
-  return unlessEqual(record, { ...record, ...cover });
+  if (!describes(record, local)) return record;
+  return unlessEqual(record, { ...record, ...assignment });
 }
 
 function unlessEqual(before: FailoverRecord, after: FailoverRecord): FailoverRecord {

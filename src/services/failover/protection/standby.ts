@@ -11,7 +11,7 @@ import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
-import { missingParents, obstaclesTo } from './fitness.js';
+import { missingParents, obstaclesTo } from './eligibility.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
 import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
@@ -67,7 +67,7 @@ export class Standby {
   }
 
   /** Follows Docker's events, because `docker image prune --all` also deletes the images of a standby. */
-  hear(item: StreamItem): void {
+  onEvent(item: StreamItem): void {
     if (item.kind === 'event' && item.event.type === 'image' && item.event.action === 'delete')
       this.#tidying?.add('');
   }

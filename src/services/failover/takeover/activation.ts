@@ -11,19 +11,19 @@ import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
 import { hasBundle } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
-import { containersOf } from './old-host.js';
+import { savedContainersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
 
 /** Counts only failures of the project itself. Waiting for its volumes, etcd or the engine has no limit. */
-export const MOST_TRIES = 5;
+export const MAX_ATTEMPTS = 5;
 /** Keeps the record small. */
-const MOST_CHARACTERS = 400;
+const MAX_PROBLEM_LENGTH = 400;
 const TAKEN_BY_USER = { takeover: undefined, version: null };
 
 /** The failed attempts of one failover. They are kept only in memory, so a restart of the plugin retries. */
 interface Failures {
   readonly number: number;
-  readonly tries: number;
+  readonly attempts: number;
   /** When the first try began, by the monotonic clock. */
   readonly sinceMs: number;
   /** The IDs of its containers after the last try. */
@@ -50,12 +50,12 @@ export class Activation {
     const failures =
       known?.number === record.number
         ? known
-        : { number: record.number, tries: 0, sinceMs: performance.now(), containers: '' };
-    if (failures.tries < MOST_TRIES)
+        : { number: record.number, attempts: 0, sinceMs: performance.now(), containers: '' };
+    if (failures.attempts < MAX_ATTEMPTS)
       await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
     else if (!(await this.#hasUserActed(ctx, record, failures))) return;
     await failPoint('after failover has started a project');
-    await this.#update(ctx, record, failures.tries < MOST_TRIES ? activated : () => TAKEN_BY_USER);
+    await this.#update(ctx, record, failures.attempts < MAX_ATTEMPTS ? activated : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');
   }
@@ -75,7 +75,7 @@ export class Activation {
   async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {
     const deps = this.#deps;
     if (!(await hasBundle(deps, record))) {
-      const own = await containersOf(ctx, deps, record.name);
+      const own = await savedContainersOf(ctx, deps, record.name);
       // This host has taken the project back.
       if (own.length > 0)
         return own.map((one) => ({ ...one, wasRunning: record.running.includes(one.name) }));
@@ -88,7 +88,7 @@ export class Activation {
   async #rejectForeignContainers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
     const { engine, bundles } = this.#deps;
     const { bundle } = await bundles.get({ name, version: version ?? '' });
-    const own = await containersOf(ctx, this.#deps, name);
+    const own = await savedContainersOf(ctx, this.#deps, name);
     for (const wanted of bundle.containers) {
       const found = await engine.inspect(ctx, 'containers', wanted.name);
       if (found?.Name === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
@@ -99,14 +99,14 @@ export class Activation {
   async #fail(ctx: Ctx, record: FailoverRecord, before: Failures, reason: unknown): Promise<never> {
     ctx.signal.throwIfAborted();
     const { message } = AppError.from(reason);
-    const tries = before.tries + (isWaiting(reason) ? 0 : 1);
-    const containers = idsOf(await containersOf(ctx, this.#deps, record.name));
-    this.#failures.set(record.name, { ...before, tries, containers });
+    const attempts = before.attempts + (isWaiting(reason) ? 0 : 1);
+    const containers = idsOf(await savedContainersOf(ctx, this.#deps, record.name));
+    this.#failures.set(record.name, { ...before, attempts, containers });
     const { failoverAfterMs, heartbeatMs, node, records } = this.#deps;
     const host = records.nodeName(node);
-    const state = tries < MOST_TRIES ? 'starting' : 'failed';
-    const remedy = `. The plugin has given up after ${String(tries)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
-    const problem = message.trim().slice(0, MOST_CHARACTERS) + (state === 'failed' ? remedy : '');
+    const state = attempts < MAX_ATTEMPTS ? 'starting' : 'failed';
+    const remedy = `. The plugin has given up after ${String(attempts)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
+    const problem = message.trim().slice(0, MAX_PROBLEM_LENGTH) + (state === 'failed' ? remedy : '');
     const isStuck = state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + heartbeatMs;
     await this.#update(ctx, record, ({ takeover }) => ({
       takeover: takeover && { ...takeover, state, problem, mayReturn: isStuck && takeover.isFinal !== true },
@@ -116,7 +116,7 @@ export class Activation {
 
   /** True if somebody has started, replaced or removed the containers since the plugin gave up. */
   async #hasUserActed(ctx: Ctx, { name, running }: FailoverRecord, failures: Failures): Promise<boolean> {
-    const now = await containersOf(ctx, this.#deps, name);
+    const now = await savedContainersOf(ctx, this.#deps, name);
     const runs = (wanted: string) => now.some((one) => one.name === wanted && one.wasRunning);
     return idsOf(now) !== failures.containers || (now.length > 0 && running.every(runs));
   }

@@ -17,7 +17,7 @@ import { keys } from '../../../cluster/state/keys.js';
 import type { Comparison } from '../../../cluster/state/state.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { isHeldExclusively, storingNode } from '../../../volumes/records/volume.js';
-import { membersOf } from '../members.js';
+import { inspectContainersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionFrom } from './evictions.js';
@@ -121,7 +121,7 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
 /** True if this host has the bundle, or still has the containers that should run. */
 async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
   if (await hasBundle(deps, record)) return true;
-  const names = (await membersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
+  const names = (await inspectContainersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
   return record.running.every((name) => names.includes(name));
 }
 

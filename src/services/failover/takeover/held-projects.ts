@@ -10,7 +10,7 @@ import { titleOf } from '../records.js';
 import type { HeldContainer, HoldList } from './boot-hold.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
-import { containersOf } from './old-host.js';
+import { savedContainersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
 
 /** Knows which projects wait since the start of the engine. */
@@ -50,7 +50,7 @@ export class HeldProjects {
       throw new AppError('unavailable', text, { cause });
     });
     const held = this.#list ? await bootHold.held(this.#list, name) : [];
-    const members = await containersOf(ctx, this.#deps, name);
+    const members = await savedContainersOf(ctx, this.#deps, name);
     const asWanted = (one: SavedContainer) => ({
       ...one,
       wasRunning:

@@ -12,7 +12,7 @@ import {
 } from '../../../docker/saved-container.js';
 import type { ProjectEviction } from '../failover-record.js';
 import type { FailoverDeps } from '../deps.js';
-import { membersOf } from '../members.js';
+import { inspectContainersOf } from '../members.js';
 import { asksForFailover } from '../protection/observation.js';
 import { titleOf } from '../records.js';
 import { successorOf } from './decision.js';
@@ -21,8 +21,12 @@ import { isEvicted } from './evictions.js';
 import { failoverKeys } from '../keys.js';
 
 /** Returns the containers that a project has on this host, each after those that it depends on. */
-export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): Promise<SavedContainer[]> {
-  return inDependencyOrder((await membersOf(ctx, deps, name)).map(saveContainer));
+export async function savedContainersOf(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  name: string,
+): Promise<SavedContainer[]> {
+  return inDependencyOrder((await inspectContainersOf(ctx, deps, name)).map(saveContainer));
 }
 
 /**
@@ -59,7 +63,7 @@ async function evictedContainers(
   deps: TakeoverDeps,
   eviction: ProjectEviction,
 ): Promise<SavedContainer[]> {
-  const members = await membersOf(ctx, deps, eviction.name);
+  const members = await inspectContainersOf(ctx, deps, eviction.name);
   const containers = inDependencyOrder(members.map(saveContainer));
   const isRecorded = containers.some(({ id }) => eviction.containers?.includes(id) ?? true);
   return isRecorded || members.some(asksForFailover) ? containers : [];

@@ -22,14 +22,14 @@ import { giveUp } from './old-host.js';
 import { failoverKeys } from '../keys.js';
 
 /** How many projects may start at the same time. More would overload a host that has its own work. */
-export const MOST_STARTS = 4;
+export const MAX_CONCURRENT_STARTS = 4;
 /** A start that takes longer than `slotMs` waits for a volume or a health check, and lets the next one begin. */
 const PACE = { pollMs: 1000, slotMs: 4000 };
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
-const MOST_POLLS = 8;
+const MAX_POLLS = 8;
 /** Other limits for two tasks: `release` delays the boot, and each check of Ceph starts a process. */
-const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check the volumes': 15 };
+const MAX_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check the volumes': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
@@ -77,7 +77,7 @@ export class Takeovers {
     this.#planning = new WorkQueue(this.#ctx, {
       what: 'plan the part of this host in failovers',
       run: () => loaded.then(() => this.#followPlan()),
-      backoff: { minMs: pace.pollMs, maxMs: pace.pollMs * MOST_POLLS },
+      backoff: { minMs: pace.pollMs, maxMs: pace.pollMs * MAX_POLLS },
     });
     deps.failovers.onChange(() => {
       this.#planning.add('');
@@ -236,9 +236,9 @@ export class Takeovers {
       new WorkQueue(this.#ctx, {
         what: `carry out the step "${kind}" of a failover`,
         run: (key) => this.#run(key),
-        backoff: { minMs: pollMs / 2, maxMs: pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS) },
+        backoff: { minMs: pollMs / 2, maxMs: pollMs * (MAX_POLLS_OF[kind] ?? MAX_POLLS) },
         isPolled: true,
-        ...(kind === 'start' && { concurrency: MOST_STARTS, slotMs }),
+        ...(kind === 'start' && { concurrency: MAX_CONCURRENT_STARTS, slotMs }),
       });
     this.#queues.set(kind, queue);
     return queue;

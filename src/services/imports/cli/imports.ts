@@ -7,7 +7,7 @@ import { type CommandContext, exitCodes, Failure, type Output, type Run } from '
 import { followOperation } from '../../../cli/operations.js';
 import {
   CHANGE_TIMEOUT_MS,
-  composeProjectOf,
+  toComposeProject,
   describeProject,
   OPERATION_TIMEOUT_MS,
 } from '../../projects/cli/snapshots.js';
@@ -55,7 +55,7 @@ async function importImage(
 /** Runs `project import`. Standard output has only the lines for the Compose file. */
 export const importProject: Run<ImportOptions> = async ({ names: [project = ''], options }, context) => {
   const { configuration } = await readConfiguration(
-    composeProjectOf(await describeProject(context, project)),
+    toComposeProject(await describeProject(context, project)),
   );
   const copied = (configuration.services ?? []).map(({ name, copiedPaths }) => [name, copiedPaths] as const);
   const request: InputOf<'POST', '/v1/imports/projects'> = {

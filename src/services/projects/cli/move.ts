@@ -3,7 +3,7 @@ import type { InputOf } from '../../../admin/contract.js';
 import { Failure, type Run } from '../../../cli/command.js';
 import { askNodes, findNode, namesOfNodes } from '../../../cli/nodes.js';
 import { followMove } from '../../../cli/operations.js';
-import { CHANGE_TIMEOUT_MS, composeProjectOf } from './snapshots.js';
+import { CHANGE_TIMEOUT_MS, toComposeProject } from './snapshots.js';
 import { readConfiguration } from './configuration.js';
 
 export interface ProjectMoveOptions {
@@ -21,7 +21,7 @@ export const moveProject: Run<ProjectMoveOptions> = async (
   if (node instanceof Failure) throw node;
   const host = namesOfNodes(nodes)(node.id);
   const view = await admin.get('/v1/projects/:name', { name: project });
-  const read = view.containers.length > 0 ? await readConfiguration(composeProjectOf(view)) : undefined;
+  const read = view.containers.length > 0 ? await readConfiguration(toComposeProject(view)) : undefined;
   const request: InputOf<'POST', '/v1/projects/moves'> = {
     project,
     node: node.id,

@@ -68,14 +68,14 @@ function rightsOf({ mode, uid, gid }: Stats): FileRights {
   return { mode: mode & 0o777, uid, gid };
 }
 
-export interface Restored {
+export interface RestoredFiles {
   readonly changed: readonly string[];
   /** One line for each file that it could not restore. */
   readonly problems: readonly string[];
 }
 
 /** Gives each file its former content, owner and mode, and deletes those that did not exist. It continues after a failure. */
-export async function restoreFiles(files: readonly SavedFile[]): Promise<Restored> {
+export async function restoreFiles(files: readonly SavedFile[]): Promise<RestoredFiles> {
   const changed: string[] = [];
   const problems: string[] = [];
   for (const file of files) {

@@ -25,7 +25,7 @@ import { followOperation } from '../../../cli/operations.js';
 import { span, table } from '../../../cli/output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
 import { type ComposeProject, readConfiguration } from './configuration.js';
-import { type Restored, restoreFiles } from './project-files.js';
+import { type RestoredFiles, restoreFiles } from './project-files.js';
 
 /** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
 export const CHANGE_TIMEOUT_MS = 5 * 60_000;
@@ -50,7 +50,7 @@ export async function describeProject(
 }
 
 /** Returns how to ask Compose about a project. */
-export function composeProjectOf({ name, source }: ProjectView): ComposeProject {
+export function toComposeProject({ name, source }: ProjectView): ComposeProject {
   return { name, source, program: ['docker', 'compose'] };
 }
 
@@ -58,7 +58,7 @@ export function composeProjectOf({ name, source }: ProjectView): ComposeProject 
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const { admin } = context;
   const { configuration } = await readConfiguration(
-    composeProjectOf(await describeProject(context, project)),
+    toComposeProject(await describeProject(context, project)),
   );
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
@@ -78,7 +78,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
       exitCodes.failed,
       `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
     );
-  const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
+  const { configuration } = await readConfiguration(toComposeProject(view), snapshot.files);
   const request: InputOf<'POST', '/v1/projects/rollbacks'> = {
     project,
     snapshot: snapshot.name,
@@ -120,7 +120,7 @@ async function finishRollback(
   context: CommandContext,
   project: string,
   begun: BegunRollback,
-): Promise<Restored & { readonly remark?: string }> {
+): Promise<RestoredFiles & { readonly remark?: string }> {
   const { operation, handover, lastStep, lacksOnlyFiles } = begun;
   const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
   // A slow or repeated command can miss the handover.

@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { observeContainers } from '../observation.js';
 import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
-import type { MoveDeps, Plan } from './plan.js';
+import type { ProjectMoveDeps, Plan } from './plan.js';
 
 /** Unlike the ID of the image, this label stays the same on another host. Compose 1 lacks it, but its hash covers the image. */
 const IMAGE_LABEL = 'com.docker.compose.image';
@@ -17,7 +17,11 @@ export function isUpdated(saved: readonly SavedContainer[], now: readonly SavedC
 }
 
 /** True if somebody has updated the project on its new host. */
-export async function isUpdatedThere(ctx: Ctx, deps: MoveDeps, { node, bundle }: Plan): Promise<boolean> {
+export async function isUpdatedThere(
+  ctx: Ctx,
+  deps: ProjectMoveDeps,
+  { node, bundle }: Plan,
+): Promise<boolean> {
   const engine = deps.hosts.engineOf(node);
   const { containers } = await observeContainers(ctx, { engine, records: deps.records }, bundle.project);
   return isUpdated(bundle.containers, containers);

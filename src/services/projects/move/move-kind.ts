@@ -37,7 +37,7 @@ import { isUpdatedThere } from './changes.js';
 import {
   findPlan,
   makePlan,
-  type MoveDeps,
+  type ProjectMoveDeps,
   type Plan,
   PROJECT_GATHERING,
   PROJECT_MOVE,
@@ -49,19 +49,19 @@ import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './
 
 export const moveParameters = z.object({ project: z.string(), node: z.string() });
 /** The project, and its new host. */
-export type MoveParameters = z.infer<typeof moveParameters>;
+export type ProjectMoveParameters = z.infer<typeof moveParameters>;
 
 const checkpointShape = z.object({
   /** The files that it could not copy to the new host, with the reasons. */
   uncopied: z.array(z.string()).default([]),
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
-type Running = RunningOperation<MoveParameters, Checkpoint>;
-type Step = OperationStep<MoveParameters, Checkpoint>;
-type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
+type Running = RunningOperation<ProjectMoveParameters, Checkpoint>;
+type Step = OperationStep<ProjectMoveParameters, Checkpoint>;
+type Work = (ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running) => Promise<void>;
 
 /** Returns a factory for steps. Each step reads the plan, and is skipped once the project has moved. */
-function stepMaker(deps: MoveDeps): (name: string, work: Work) => Step {
+function stepMaker(deps: ProjectMoveDeps): (name: string, work: Work) => Step {
   return (name, work) => ({
     name,
     async run(ctx, operation) {
@@ -78,7 +78,7 @@ function stepMaker(deps: MoveDeps): (name: string, work: Work) => Step {
   });
 }
 
-function firstPassSteps(deps: MoveDeps): Step[] {
+function firstPassSteps(deps: ProjectMoveDeps): Step[] {
   const step = stepMaker(deps);
   return [
     // Limits the attempts, because `unavailable` can also mean that the new host is drained or full.
@@ -88,7 +88,7 @@ function firstPassSteps(deps: MoveDeps): Step[] {
 }
 
 /** Creates the kind that moves a project to another host. */
-export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters, Checkpoint> {
+export function projectMoveKind(deps: ProjectMoveDeps): OperationKind<ProjectMoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_MOVE,
@@ -119,7 +119,9 @@ export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters, C
 }
 
 /** Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all of them. */
-export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParameters, Checkpoint> {
+export function projectGatheringKind(
+  deps: ProjectMoveDeps,
+): OperationKind<ProjectMoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_GATHERING,
@@ -136,18 +138,18 @@ export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParamete
   };
 }
 
-async function startHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function startHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
   const problems = await runHere(ctx, deps, plan, operation);
   if (problems.length > 0) throw new AppError('conflict', problems.join('. Also, '));
 }
 
 /** Calls to a removed host would be retried forever. */
-function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
+function rejectIfRemoved({ records }: ProjectMoveDeps, { node }: Plan): void {
   if (!records.isOfCluster(node))
     throw new AppError('conflict', `host ${records.nodeName(node)} was removed from the cluster`);
 }
 
-async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function prepare(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { bundle, node } = plan;
   const { project } = bundle;
   await introduceVolumes(ctx, deps, node, bundle).catch(naming(deps, plan, 'cannot move to'));
@@ -162,7 +164,7 @@ async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running)
 }
 
 /** Checks everything again before the stop, because the copies can take hours. */
-async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running): Promise<void> {
+async function stop(ctx: Ctx, deps: ProjectMoveDeps, earlier: Plan, operation: Running): Promise<void> {
   let plan = earlier;
   if (plan.phase === 'copying') {
     const bundle = await packProject(ctx, deps, plan.bundle.project, plan.bundle.deployment);
@@ -181,7 +183,7 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
 }
 
 /** Accepts missing containers, because `docker system prune` removes those that the move has stopped. */
-async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function stopHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { project, containers } = plan.bundle;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
   const host = deps.records.nodeName(plan.node);
@@ -205,7 +207,7 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
   );
 }
 
-async function start(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { node, bundle, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
@@ -233,7 +235,11 @@ async function start(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): 
 }
 
 /** Adds the project and its new host to an error. */
-function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (reason: unknown) => never {
+function naming(
+  { records }: ProjectMoveDeps,
+  { bundle, node }: Plan,
+  verb: string,
+): (reason: unknown) => never {
   return (reason) => {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
     const text = `project ${bundle.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
@@ -242,7 +248,7 @@ function naming({ records }: MoveDeps, { bundle, node }: Plan, verb: string): (r
 }
 
 /** Removes the containers first, so that only one host has the project whatever fails afterwards. */
-async function leave(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+async function leave(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
   const { project, node } = operation.parameters;
   const plan = await findPlan(deps, project);
   if (plan?.node !== node) return;
@@ -252,7 +258,7 @@ async function leave(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void
   await failPoint('after project has left its host');
 }
 
-async function handOver(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+async function handOver(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
   const { parameters } = operation;
   const plan = await findMovedPlan(deps, parameters);
   if (plan === null) return;
@@ -261,7 +267,7 @@ async function handOver(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<v
   await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));
 }
 
-async function finish(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<void> {
+async function finish(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
   const { parameters } = operation;
   const { project, node } = parameters;
   const plan = await findMovedPlan(deps, parameters);
@@ -279,16 +285,19 @@ async function finish(ctx: Ctx, deps: MoveDeps, operation: Running): Promise<voi
 }
 
 /** Returns null if an earlier attempt has done everything. */
-async function findMovedPlan(deps: MoveDeps, { project, node }: MoveParameters): Promise<Plan | null> {
+async function findMovedPlan(
+  deps: ProjectMoveDeps,
+  { project, node }: ProjectMoveParameters,
+): Promise<Plan | null> {
   const plan = await findPlan(deps, project);
   return plan?.node === node && plan.phase === 'moved' ? plan : null;
 }
 
-function describeMoved({ records }: MoveDeps, { project, node }: MoveParameters): string {
+function describeMoved({ records }: ProjectMoveDeps, { project, node }: ProjectMoveParameters): string {
   return `project ${project} runs on host ${records.nodeName(node)}`;
 }
 
-function unfinished(deps: MoveDeps, parameters: MoveParameters): (cause: unknown) => never {
+function unfinished(deps: ProjectMoveDeps, parameters: ProjectMoveParameters): (cause: unknown) => never {
   return inSituation(`${describeMoved(deps, parameters)}, but its move cannot finish yet`);
 }
 
@@ -298,7 +307,11 @@ function unfinished(deps: MoveDeps, parameters: MoveParameters): (cause: unknown
  * @returns the files that it could not copy, with the reasons. They are not retried: their directory may be
  *   read-only
  */
-async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node }: Plan): Promise<string[]> {
+async function copyComposeFiles(
+  ctx: Ctx,
+  deps: ProjectMoveDeps,
+  { composeCopies, node }: Plan,
+): Promise<string[]> {
   const isMissing = async (host: string, path: string) =>
     (await deps.hosts.kindOf(ctx, host, path)) === 'missing';
   const problems: string[] = [];
@@ -313,7 +326,12 @@ async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node 
   return problems;
 }
 
-async function copyPath(ctx: Ctx, { hosts, link }: MoveDeps, node: string, path: string): Promise<void> {
+async function copyPath(
+  ctx: Ctx,
+  { hosts, link }: ProjectMoveDeps,
+  node: string,
+  path: string,
+): Promise<void> {
   await hosts.copyPath(ctx, node, path);
   await link.request(ctx, node, syncRoute, [path]);
 }
@@ -321,7 +339,7 @@ async function copyPath(ctx: Ctx, { hosts, link }: MoveDeps, node: string, path:
 /** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */
 async function handOverHistory(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   { bundle: { project }, node, imageIds }: Plan,
 ): Promise<void> {
   for (const manifest of (await deps.files.list(project)).manifests) {

@@ -9,9 +9,9 @@ import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../../volumes/records/liveness.js';
 import { troubledContainers } from '../../../docker/lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
-import type { Finding } from '../sending/findings.js';
+import type { PreflightFinding } from '../sending/findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';
-import { surveyHost, surveyOwnHost } from '../sending/survey.js';
+import { checkHost, checkOwnHost } from '../sending/preflight.js';
 import type { ProjectDeps } from '../deps.js';
 
 /** The name of the kind of operation. */
@@ -20,7 +20,7 @@ export const PROJECT_MOVE = 'project move';
 /** The name of the kind that only moves the volumes of a project to the host on which it runs. */
 export const PROJECT_GATHERING = 'volume gathering';
 
-export interface MoveDeps extends ProjectDeps, SendingDeps {
+export interface ProjectMoveDeps extends ProjectDeps, SendingDeps {
   readonly moves: Moves;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */
@@ -57,13 +57,13 @@ export type Plan = z.infer<typeof planShape>;
  */
 export async function makePlan(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   bundle: Bundle,
   { node, force }: Pick<Plan, 'node' | 'force'>,
 ): Promise<Plan> {
-  const survey = node === deps.node ? surveyOwnHost(ctx, deps, bundle) : surveyHost(ctx, deps, bundle, node);
-  const { findings, ...copies } = await survey;
-  const textsOf = (kind: Finding['kind']) =>
+  const preflight = node === deps.node ? checkOwnHost(ctx, deps, bundle) : checkHost(ctx, deps, bundle, node);
+  const { findings, ...copies } = await preflight;
+  const textsOf = (kind: PreflightFinding['kind']) =>
     findings.filter((one) => one.kind === kind).map(({ text }) => text);
   const losses = textsOf('loss');
   const refused = [...textsOf('obstacle'), ...(force ? [] : losses)];
@@ -86,12 +86,12 @@ export function inSituation(situation: string): (cause: unknown) => never {
 }
 
 /** Reads the plan of a project. Returns null if it has none. */
-export function findPlan({ files }: MoveDeps, project: string): Promise<Plan | null> {
+export function findPlan({ files }: ProjectMoveDeps, project: string): Promise<Plan | null> {
   return files.findMove(project, planShape);
 }
 
 /** Writes a plan to the disk, and returns it. */
-export async function savePlan({ files }: MoveDeps, plan: Plan): Promise<Plan> {
+export async function savePlan({ files }: ProjectMoveDeps, plan: Plan): Promise<Plan> {
   await files.saveMove(plan.bundle.project, plan);
   return plan;
 }

@@ -13,11 +13,16 @@ import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../proj
 import { type ProjectLocks, projectOf } from '../project-locks.js';
 import { packProject } from '../sending/bundle.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
-import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
+import {
+  moveParameters,
+  type ProjectMoveParameters,
+  projectGatheringKind,
+  projectMoveKind,
+} from './move-kind.js';
 import {
   findPlan,
   makePlan,
-  type MoveDeps,
+  type ProjectMoveDeps,
   type Plan,
   PROJECT_GATHERING,
   PROJECT_MOVE,
@@ -38,19 +43,19 @@ const NEEDS_COMPOSE = /\b(env_file|secrets|configs)["']?\s*:/;
 export class ProjectMoves implements ProjectMoveRequests {
   /** The kinds of operations that the runner of this host needs. */
   readonly kinds: readonly OperationKind[];
-  readonly #deps: MoveDeps;
+  readonly #deps: ProjectMoveDeps;
   readonly #locks: ProjectLocks;
   /** Of two equal requests, the second one must find the operation of the first. */
   readonly #beginnings = new KeyedMutex();
 
-  constructor(deps: MoveDeps, locks: ProjectLocks) {
+  constructor(deps: ProjectMoveDeps, locks: ProjectLocks) {
     this.#deps = deps;
     this.#locks = locks;
     this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
   }
 
   /** The parts with which this host reaches the engines of the others. */
-  get deps(): MoveDeps {
+  get deps(): ProjectMoveDeps {
     return this.#deps;
   }
 
@@ -69,7 +74,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     return this.#deps.link.request(ctx, source, beginRoute, { project, node, force });
   }
 
-  async #findRunning(ctx: Ctx, { project, node }: MoveParameters): Promise<BegunMove | null> {
+  async #findRunning(ctx: Ctx, { project, node }: ProjectMoveParameters): Promise<BegunMove | null> {
     const running = (await this.#deps.operations.running(ctx)).find(
       (one) => [PROJECT_MOVE, PROJECT_GATHERING].includes(one.kind) && projectOf(one) === project,
     );

@@ -11,7 +11,7 @@ import { observeContainers } from '../observation.js';
 import { mountedVolumesOf, removeProject } from '../sending/bundle.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
-import { findPlan, type MoveDeps, type Plan, inSituation, savePlan } from './plan.js';
+import { findPlan, type ProjectMoveDeps, type Plan, inSituation, savePlan } from './plan.js';
 import { volumesNotOn } from './volume-moves.js';
 
 /**
@@ -20,7 +20,7 @@ import { volumesNotOn } from './volume-moves.js';
  */
 export async function undoMove(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   project: string,
   operation: RunningOperation<unknown>,
 ): Promise<void> {
@@ -47,7 +47,11 @@ export async function undoMove(
 }
 
 /** While the new host may have the project, any error is retried. Otherwise the project would stay stopped for good. */
-export async function isUndoRetried(deps: MoveDeps, project: string, reason: unknown): Promise<boolean> {
+export async function isUndoRetried(
+  deps: ProjectMoveDeps,
+  project: string,
+  reason: unknown,
+): Promise<boolean> {
   if (isTemporary(reason)) return true;
   const plan = await findPlan(deps, project).catch(() => null);
   return plan?.phase === 'starting';
@@ -57,7 +61,7 @@ export async function isUndoRetried(deps: MoveDeps, project: string, reason: unk
  * Waits for a new host that is unavailable, because the project may run there.
  * @returns false if somebody has updated the project there, so that it must stay
  */
-async function clearNewHost(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<boolean> {
+async function clearNewHost(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan): Promise<boolean> {
   const { node, bundle, newVolumes } = plan;
   const host = deps.records.nodeName(node);
   try {
@@ -94,7 +98,7 @@ function unlessRefused(reason: unknown): void {
 /** Resumes the project on this host. Returns a sentence for each container that does not run. */
 export async function runHere(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   { bundle }: Plan,
   { containers }: RunningOperation<unknown>,
 ): Promise<string[]> {
@@ -110,7 +114,7 @@ export async function runHere(
 /** Returns what users must know. */
 async function returnHere(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   plan: Plan,
   operation: RunningOperation<unknown>,
 ): Promise<string[]> {

@@ -5,7 +5,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { ownVolumeNames } from '../manifest.js';
 import type { Bundle } from '../sending/bundle.js';
-import type { MoveDeps, Plan } from './plan.js';
+import type { ProjectMoveDeps, Plan } from './plan.js';
 
 /** The step of the project's move for which the moves of its volumes wait. */
 export const LAST_PASS = 'copying the last changes';
@@ -18,7 +18,7 @@ type ProjectMove = Pick<RunningOperation<unknown>, 'children'>;
  */
 export async function volumesNotOn(
   ctx: Ctx,
-  { records }: MoveDeps,
+  { records }: ProjectMoveDeps,
   bundle: Pick<Bundle, 'volumes'>,
   node: string,
 ): Promise<string[]> {
@@ -28,7 +28,7 @@ export async function volumesNotOn(
 
 export async function beginVolumeMoves(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: ProjectMoveDeps,
   { bundle, node }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
@@ -44,7 +44,7 @@ export async function beginVolumeMoves(
  */
 export function awaitFirstPasses(
   ctx: Ctx,
-  _deps: MoveDeps,
+  _deps: ProjectMoveDeps,
   { bundle }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
@@ -53,7 +53,7 @@ export function awaitFirstPasses(
 
 export function finishVolumes(
   ctx: Ctx,
-  _deps: MoveDeps,
+  _deps: ProjectMoveDeps,
   { bundle }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {

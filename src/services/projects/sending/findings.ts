@@ -1,7 +1,7 @@
 /** The findings of the preflight check for moving a project to another host. */
 
 /** One fact. Its text is for users. */
-export interface Finding {
+export interface PreflightFinding {
   /**
    * - `obstacle`: the project cannot run there.
    * - `loss`: it can, but with other data than here.
@@ -12,10 +12,10 @@ export interface Finding {
 }
 
 /** Returns a finding that keeps the project from running on the other host. */
-export const obstacle = (text: string): Finding => ({ kind: 'obstacle', text });
+export const obstacle = (text: string): PreflightFinding => ({ kind: 'obstacle', text });
 
 /** Returns a finding about data that the project would not have on the other host. */
-export const loss = (text: string): Finding => ({ kind: 'loss', text });
+export const loss = (text: string): PreflightFinding => ({ kind: 'loss', text });
 
 /** Returns a finding that only informs. */
-export const note = (text: string): Finding => ({ kind: 'note', text });
+export const note = (text: string): PreflightFinding => ({ kind: 'note', text });

@@ -5,7 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import { few } from '../../../lib/text.js';
 import type { SendingDeps } from './deps.js';
-import { type Finding, loss, note, obstacle } from './findings.js';
+import { type PreflightFinding, loss, note, obstacle } from './findings.js';
 import type { Bundle } from './bundle.js';
 
 /** Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants those of that host. */
@@ -13,8 +13,8 @@ export const OF_EACH_HOST =
   /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
 
 /** The result of the preflight check of paths. */
-export interface PathSurvey {
-  readonly findings: Finding[];
+export interface PathPreflight {
+  readonly findings: PreflightFinding[];
   /** Those that the other host lacks, and must have before the containers start. */
   readonly mountedCopies: string[];
   /** The files of Compose that the other host lacks. */
@@ -28,30 +28,30 @@ interface PathQuestion {
 }
 
 /** Compares the paths of a project on this host and on another one. Changes nothing. */
-export async function surveyPaths(
+export async function checkPaths(
   ctx: Ctx,
   deps: SendingDeps,
   bundle: Bundle,
   node: string,
-): Promise<PathSurvey> {
+): Promise<PathPreflight> {
   const specs = bundle.containers.map(({ spec }) => spec);
   const written = specs.flatMap(writablePathsOf);
   const mounted = new Set(specs.flatMap(pathsOf));
-  const findings: Finding[] = [];
+  const findings: PreflightFinding[] = [];
   const [mountedCopies, composeCopies]: [string[], string[]] = [[], []];
-  const survey = async (path: string, copies: string[]) => {
-    const found = await surveyReadOnly(ctx, deps, { node, path });
+  const preflight = async (path: string, copies: string[]) => {
+    const found = await checkReadOnly(ctx, deps, { node, path });
     if (found === 'copy') copies.push(path);
     else findings.push(...found);
   };
   for (const path of mounted) {
     if (path === GRAPHICS_CARD) findings.push(note('it uses a graphics card, so the new host needs one too'));
     else if (OF_EACH_HOST.test(path) || written.includes(path))
-      findings.push(...(await surveyUncopied(ctx, deps, { node, path })));
-    else await survey(path, mountedCopies);
+      findings.push(...(await checkUncopied(ctx, deps, { node, path })));
+    else await preflight(path, mountedCopies);
   }
   const files = await composeFilesOf(ctx, deps, bundle);
-  for (const path of files.filter((one) => !mounted.has(one))) await survey(path, composeCopies);
+  for (const path of files.filter((one) => !mounted.has(one))) await preflight(path, composeCopies);
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
   const copies = [...mountedCopies, ...composeCopies];
   if (files.length === 0)
@@ -75,7 +75,11 @@ export async function composeFilesOf(ctx: Ctx, deps: SendingDeps, { deployment }
   return found;
 }
 
-async function surveyUncopied(ctx: Ctx, deps: SendingDeps, { node, path }: PathQuestion): Promise<Finding[]> {
+async function checkUncopied(
+  ctx: Ctx,
+  deps: SendingDeps,
+  { node, path }: PathQuestion,
+): Promise<PreflightFinding[]> {
   const host = deps.records.nodeName(node);
   const isThere = await hasSameKind(ctx, deps, { node, path });
   if (OF_EACH_HOST.test(path)) return isThere ? [] : [obstacle(`it uses ${path}, which host ${host} lacks`)];
@@ -99,11 +103,11 @@ async function hasSameKind(
 }
 
 /** Never overwrites what the other host has: it may belong to something else. */
-async function surveyReadOnly(
+async function checkReadOnly(
   ctx: Ctx,
   deps: SendingDeps,
   { node, path }: PathQuestion,
-): Promise<Finding[] | 'copy'> {
+): Promise<PreflightFinding[] | 'copy'> {
   const { hosts } = deps;
   const host = deps.records.nodeName(node);
   const isMissingThere = (await hosts.kindOf(ctx, node, path)) === 'missing';

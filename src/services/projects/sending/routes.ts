@@ -32,7 +32,7 @@ interface Answer {
 }
 
 /** Asks a host for what its engine cannot tell. */
-export const surveyRoute: RequestRoute<Question, Answer> = {
+export const preflightRoute: RequestRoute<Question, Answer> = {
   name: 'project-survey',
   action: 'send a project to',
   input: z.object({
@@ -59,7 +59,7 @@ export const syncRoute: RequestRoute<readonly string[], null> = {
   output: z.null(),
 };
 
-/** Takes the name of a project, and a `History` as its body, which can be too large for a request. */
+/** Takes the name of a project, and a `ProjectHistory` as its body, which can be too large for a request. */
 const historyRoute: Route<string> = {
   name: 'project-history',
   action: 'send the snapshots of a project to',
@@ -72,7 +72,7 @@ const historyShape = z.object({
   deployments: z.array(deploymentShape),
 });
 /** What a host knows about the past of a project. It contains secrets. */
-export type History = z.infer<typeof historyShape>;
+export type ProjectHistory = z.infer<typeof historyShape>;
 
 const POLL_MS = 100;
 /** Releasing a volume first flushes the page cache, which can be slow. */
@@ -80,7 +80,7 @@ const RELEASE_MS = 120_000;
 
 /** Lets other hosts send projects to this one. */
 export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): void {
-  link.serveRequest(ctx, surveyRoute, async (_caller, { input: { project, ports } }) => {
+  link.serveRequest(ctx, preflightRoute, async (_caller, { input: { project, ports } }) => {
     requireSharedEngine(deps);
     const { manifests, damaged } = await deps.files.list(parseProjectName(project));
     const portProblems: string[] = [];
@@ -138,7 +138,7 @@ export async function sendHistory(
   ctx: Ctx,
   { link }: SendingDeps,
   { project, node }: { readonly project: string; readonly node: string },
-  history: History,
+  history: ProjectHistory,
 ): Promise<void> {
   const body = Readable.from([Buffer.from(JSON.stringify(history))]);
   await text(await link.stream(ctx, node, historyRoute, { input: project, body }));

@@ -126,7 +126,7 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       const [first, kept, third] = [await backUp(FILES), await backUp(FILES), await backUp({})];
       await restic.forget(ctx, repository, []);
       await restic.forget(ctx, repository, [first.id]);
-      expect(await restic.disown(ctx, repository, third.id)).toBe(true);
+      expect(await restic.invalidate(ctx, repository, third.id)).toBe(true);
       await restic.prune(ctx, repository);
       expect(await listIds()).toEqual([kept.id]);
       await restic.check(ctx, repository, { readsData: true, locks: true });

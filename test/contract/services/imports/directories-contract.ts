@@ -1,7 +1,7 @@
 /** What `Directories` must do for an import. See directories.test.ts for the adapters that pass it. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
-import type { Copying, Directories } from '../../../../src/services/imports/directories.js';
+import type { CopyPair, Directories } from '../../../../src/services/imports/directories.js';
 
 /** A host on which each directory has one file with a text, or no file if the text is empty. */
 export interface DirectoriesUnderTest {
@@ -32,9 +32,9 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       [from, to] = [host.pathOf('db'), host.pathOf('db-original')];
     });
 
-    async function copyOf(text: string): Promise<Copying> {
+    async function copyOf(text: string): Promise<CopyPair> {
       host.make(from, text);
-      const { identity } = (await directories.look(ctx, from))!;
+      const { identity } = (await directories.inspect(ctx, from))!;
       const pair = { from: { directory: from, identity, volume: undefined }, to: host.copy };
       await directories.copy(ctx, pair, 'times', () => undefined);
       return pair;
@@ -42,12 +42,12 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
     const both = () => ({ from: host.read(from), to: host.read(to) });
 
     it('tells a missing directory, an empty one and one with files apart', async () => {
-      expect(await directories.look(ctx, from)).toBeNull();
+      expect(await directories.inspect(ctx, from)).toBeNull();
       await expect(directories.measure(ctx, from)).rejects.toMatchObject({ code: 'not_found' });
       host.make(from, '');
-      expect(await directories.look(ctx, from)).toMatchObject({ isEmpty: true, mounts: [] });
+      expect(await directories.inspect(ctx, from)).toMatchObject({ isEmpty: true, mounts: [] });
       host.write(from, 'rows');
-      expect(await directories.look(ctx, from)).toMatchObject({ isEmpty: false });
+      expect(await directories.inspect(ctx, from)).toMatchObject({ isEmpty: false });
       expect((await directories.measure(ctx, from)).bytes).toBeGreaterThanOrEqual('rows'.length);
     });
 
@@ -86,11 +86,11 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
     it('sets a directory aside and puts it back with its identity, also when each call is repeated', async () => {
       host.make(from, 'rows');
       host.make(to, '');
-      const original = await directories.look(ctx, from);
+      const original = await directories.inspect(ctx, from);
       await directories.setAside(ctx, { from, to });
       await directories.setAside(ctx, { from, to });
       expect(both()).toEqual({ from: null, to: 'rows' });
-      expect(await directories.look(ctx, to)).toEqual(original);
+      expect(await directories.inspect(ctx, to)).toEqual(original);
       expect(await directories.putBack(ctx, { from, to })).toBe(true);
       expect(await directories.putBack(ctx, { from, to })).toBe(true);
       expect(both()).toEqual({ from: 'rows', to: null });

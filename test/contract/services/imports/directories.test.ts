@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { Jobs } from '../../../../src/dataplane/jobs/jobs.js';
-import { type Copying, JobDirectories } from '../../../../src/services/imports/directories.js';
+import { type CopyPair, JobDirectories } from '../../../../src/services/imports/directories.js';
 import { createLog } from '../../../../src/log.js';
 import { createFakeDirectories, type DirectoryWorld } from '../../../fakes/services/imports/directories.js';
 import { BUILD_MS, buildImage, createImageJobs } from '../../../support/image-jobs.js';
@@ -80,10 +80,10 @@ function startReal(wrap = (jobs: Jobs) => jobs): DirectoriesUnderTest {
 }
 
 /** Returns an origin with one file, and the place of its copy. */
-async function prepareCopy(host: DirectoriesUnderTest): Promise<Copying> {
+async function prepareCopy(host: DirectoriesUnderTest): Promise<CopyPair> {
   const directory = host.pathOf('db');
   host.make(directory, 'rows');
-  const { identity } = (await host.directories.look(ctx, directory))!;
+  const { identity } = (await host.directories.inspect(ctx, directory))!;
   return { from: { directory, identity, volume: undefined }, to: host.copy };
 }
 
@@ -153,7 +153,7 @@ describe('with real programs', () => {
     const below = join(pair.from.directory, 'nas');
     run('mount', '--mkdir', '-t', 'tmpfs', 'nas', below);
     onTestFinished(() => void run('umount', '--lazy', below));
-    expect(await host.directories.look(ctx, pair.from.directory)).toMatchObject({ mounts: ['nas'] });
+    expect(await host.directories.inspect(ctx, pair.from.directory)).toMatchObject({ mounts: ['nas'] });
     await expect(host.directories.compare(ctx, pair, 'times')).rejects.toMatchObject({ code: 'not_found' });
   });
 

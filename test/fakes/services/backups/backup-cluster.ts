@@ -105,7 +105,7 @@ export class BackupCluster extends UndoCluster {
         list: (caller, repository) => this.restic.list(caller, repository),
         backup: (caller, repository, request) => this.restic.backup(caller, repository, this.#mount(request)),
         forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
-        disown: (caller, repository, id) => this.restic.disown(caller, repository, id),
+        invalidate: (caller, repository, id) => this.restic.invalidate(caller, repository, id),
         readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),
         prune: (caller) => this.restic.prune(caller),
       }),

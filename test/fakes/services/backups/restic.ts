@@ -14,8 +14,8 @@ import {
   type Repository,
   RepositoryError,
   type Restic,
-  type Restored,
-  type RestoreRequest,
+  type RestoreTotals,
+  type ResticRestoreRequest,
 } from '../../../../src/services/backups/restic/restic.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
@@ -121,7 +121,7 @@ export class FakeRestic implements Restic {
     return backup;
   }
 
-  async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+  async restore(ctx: Ctx, repository: Repository, request: ResticRestoreRequest): Promise<RestoreTotals> {
     await this.#begin('restore', ctx);
     const { dataDirectory, deletesOthers = false, id, paths = ['/'] } = request;
     if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
@@ -168,8 +168,8 @@ export class FakeRestic implements Restic {
     return this.#damagedIn(repository).map(({ backup }) => backup.id.slice(0, 8));
   }
 
-  async disown(ctx: Ctx, _repository: Repository, id: string): Promise<boolean> {
-    await this.#begin('disown', ctx);
+  async invalidate(ctx: Ctx, _repository: Repository, id: string): Promise<boolean> {
+    await this.#begin('invalidate', ctx);
     this.stored = this.stored.filter(({ backup }) => backup.id !== id);
     return true;
   }

@@ -1,6 +1,10 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
 import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
-import type { Repository, Restored, RestoreRequest } from '../../../../src/services/backups/restic/restic.js';
+import type {
+  Repository,
+  RestoreTotals,
+  ResticRestoreRequest,
+} from '../../../../src/services/backups/restic/restic.js';
 import {
   beginRequestShape,
   restoreRequestShape,
@@ -32,7 +36,11 @@ export const LINEAGE = 'vformer123';
 class ContentRestic extends FakeRestic {
   write: (directory: string, content: string) => void = () => undefined;
 
-  override async restore(caller: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+  override async restore(
+    caller: Ctx,
+    repository: Repository,
+    request: ResticRestoreRequest,
+  ): Promise<RestoreTotals> {
     const { dataDirectory } = request;
     this.write(dataDirectory, 'incomplete');
     const restored = await super.restore(caller, repository, request);

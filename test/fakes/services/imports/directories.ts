@@ -7,7 +7,7 @@
 import { basename, dirname } from 'node:path';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
-import type { Copying, Directories, Equality } from '../../../../src/services/imports/directories.js';
+import type { CopyPair, Directories, Equality } from '../../../../src/services/imports/directories.js';
 
 export interface DirectoryWorld {
   /** Path on the host -> what the directory holds. */
@@ -35,27 +35,27 @@ export function createFakeDirectories(
     if (content === undefined) throw new AppError('not_found', `the directory ${directory} does not exist`);
     return content;
   };
-  const idOf = ({ to }: Copying) => basename(dirname(to));
+  const idOf = ({ to }: CopyPair) => basename(dirname(to));
   const rename = (from: string, to: string) => {
     if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
     directories.set(to, read(from)).delete(from);
     identities.set(to, identities.get(from) ?? from).delete(from);
   };
-  const look = (directory: string) => {
+  const inspect = (directory: string) => {
     if (!directories.has(directory)) return null;
     const below = mounts.get(directory) ?? [];
     const identity = [identities.get(directory) ?? directory, ...below].join();
     return { identity, isEmpty: read(directory) === '', mounts: below };
   };
-  const readOrigin = ({ from }: Copying) => {
-    if (look(from.directory)?.identity !== from.identity)
+  const readOrigin = ({ from }: CopyPair) => {
+    if (inspect(from.directory)?.identity !== from.identity)
       throw new AppError('not_found', 'another directory');
     return read(from.directory);
   };
-  const differs = (pair: Copying, equality: Equality) =>
+  const differs = (pair: CopyPair, equality: Equality) =>
     !isEqual(copies.get(idOf(pair)) ?? '', readOrigin(pair), equality);
   return {
-    look: (ctx, directory) => job('look', ctx, () => look(directory)),
+    inspect: (ctx, directory) => job('inspect', ctx, () => inspect(directory)),
     measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
     copy: (ctx, pair, equality) =>
       job('copy', ctx, () => {

@@ -106,7 +106,7 @@ export class MoveCluster extends UndoCluster {
 
   /** Does what the regular search of a host does. */
   tidy(node: Node): Promise<void> {
-    return this.on(node, () => this.moves(node).remains.tidy(ctx));
+    return this.on(node, () => this.moves(node).leftovers.tidy(ctx));
   }
 
   override async write(name: string, content: string): Promise<void> {

@@ -13,7 +13,7 @@ import { type Schedule, ScheduleQueue } from '../../../../src/operations/schedul
 import {
   type BuiltSnapshots,
   buildSnapshots,
-  type SnapshotParts,
+  type SnapshotBuildDeps,
 } from '../../../../src/services/snapshots/build.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
@@ -42,7 +42,7 @@ export interface SnapshotPlugin extends VolumeProcess {
 
 /** What a process has for its operations. */
 export interface PluginParts
-  extends VolumeDeps, ProcessParts, Pick<SnapshotParts, 'events' | 'snapshotChanges'> {
+  extends VolumeDeps, ProcessParts, Pick<SnapshotBuildDeps, 'events' | 'snapshotChanges'> {
   readonly link: Link;
 }
 

@@ -85,7 +85,7 @@ function start(
   const deps: MaintenanceDeps = {
     linkRecord: null,
     hasSharedPools: () => false,
-    relieveLostHosts: () => Promise.resolve([]),
+    takeOverFromLostHosts: () => Promise.resolve([]),
     config: parseConfig({}),
     engine: stub<Engine>({
       info: refuse,

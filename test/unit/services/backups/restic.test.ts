@@ -21,7 +21,7 @@ import type { Link } from '../../../../src/cluster/link/link.js';
 import { createLog } from '../../../../src/log.js';
 import { fakeRepository } from '../../../fakes/services/backups/restic.js';
 import { stub } from '../../../support/stub.js';
-import { Retries } from '../../../../src/services/backups/restic/retries.js';
+import { ResticRetries } from '../../../../src/services/backups/restic/retries.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const repository = fakeRepository();
@@ -360,10 +360,10 @@ it('gives up on a server that never answers, and on one that restic keeps retryi
 
 it('gives up only after an unbroken series of failed requests', () => {
   vi.useFakeTimers({ toFake: ['performance'] });
-  const retries = new Retries(2 * MINUTE_MS);
+  const retries = new ResticRetries(2 * MINUTE_MS);
   const after = (minutes: number, line = 'Save(<data/1>) returned error, retrying after 1s: timeout') => {
     vi.advanceTimersByTime(minutes * MINUTE_MS);
-    return retries.isHopelessAfter(line);
+    return retries.shouldGiveUpAfter(line);
   };
   const success = 'Save(<data/1>) operation successful after 2 retries';
   const answers = [after(0), after(1), after(0, success), after(1), after(10), after(1), after(1)];

@@ -1,31 +1,31 @@
 import { describe, expect, it } from 'vitest';
 import {
-  type Presence,
-  withCover,
-  withPresence,
+  type LocalProject,
+  withAssignment,
+  withLocalProject,
 } from '../../../../src/services/failover/protection/record-changes.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 
 const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'] };
-const presence: Presence = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };
-const cover = { standby: 'two', version: '0123456789abcdef', problems: [] };
+const local: LocalProject = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };
+const assignment = { standby: 'two', version: '0123456789abcdef', problems: [] };
 const record: FailoverRecord = {
   schema: 1,
   ...facts,
-  ...cover,
+  ...assignment,
   node: 'one',
   observed: { node: 'one', containers: ['1', '2'] },
   number: 3,
   namesakes: [],
 };
 const writer = (node: string) => ({ node, isOfCluster: (other: string) => other !== 'removed' });
-const seenBy = (node: string, change: Partial<Presence>, before: FailoverRecord | null = record) =>
-  withPresence(before, { ...presence, ...change }, writer(node));
+const seenBy = (node: string, change: Partial<LocalProject>, before: FailoverRecord | null = record) =>
+  withLocalProject(before, { ...local, ...change }, writer(node));
 
 describe('what the host of a project records', () => {
   it('writes nothing while nothing changes', () => {
     expect(seenBy('one', {})).toBe(record);
-    expect(withCover(record, presence, cover, 'one')).toBe(record);
+    expect(withAssignment(record, local, assignment, 'one')).toBe(record);
   });
 
   it('begins without a standby, and only when a container runs', () => {
@@ -34,7 +34,7 @@ describe('what the host of a project records', () => {
   });
 
   it('follows a stop, but not one by an operation, nor a start that has failed', () => {
-    expect(seenBy('one', { running: ['db'] })).toMatchObject({ ...cover, running: ['db'] });
+    expect(seenBy('one', { running: ['db'] })).toMatchObject({ ...assignment, running: ['db'] });
     expect(seenBy('one', { running: ['db'], unstarted: ['web', 'never-ran'] })).toBe(record);
     expect(seenBy('one', { running: [], isInterrupted: true })).toBe(record);
   });
@@ -42,23 +42,25 @@ describe('what the host of a project records', () => {
   it('lets no older bundle start after a container was replaced', () => {
     const after = seenBy('one', { containers: ['1', '3'] });
     expect(after).toMatchObject({ standby: 'two', version: null });
-    expect(withCover(after, presence, cover, 'one')).toBe(after);
+    expect(withAssignment(after, local, assignment, 'one')).toBe(after);
   });
 
   it('keeps the bundle valid for the containers that a takeover has made of it', () => {
-    expect(seenBy('three', { containers: ['3', '4'] }, { ...record, node: 'three' })).toMatchObject(cover);
+    expect(seenBy('three', { containers: ['3', '4'] }, { ...record, node: 'three' })).toMatchObject(
+      assignment,
+    );
   });
 
   it('deletes only its own record', () => {
-    expect(withPresence(record, null, writer('one'))).toBeNull();
-    expect(withPresence(record, null, writer('three'))).toBe(record);
+    expect(withLocalProject(record, null, writer('one'))).toBeNull();
+    expect(withLocalProject(record, null, writer('three'))).toBe(record);
   });
 
   it('leaves the record to a takeover', () => {
     const takenOver: FailoverRecord = { ...record, takeover: { from: 'three', state: 'starting' } };
-    expect(withPresence(takenOver, null, writer('one'))).toBe(takenOver);
-    expect(withCover(takenOver, presence, { ...cover, standby: 'three' }, 'one')).toBe(takenOver);
-    expect(withCover(record, presence, { ...cover, standby: 'four' }, 'three')).toBe(record);
+    expect(withLocalProject(takenOver, null, writer('one'))).toBe(takenOver);
+    expect(withAssignment(takenOver, local, { ...assignment, standby: 'three' }, 'one')).toBe(takenOver);
+    expect(withAssignment(record, local, { ...assignment, standby: 'four' }, 'three')).toBe(record);
   });
 });
 

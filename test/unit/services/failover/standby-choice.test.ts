@@ -7,14 +7,14 @@ import { digestOf, isReplaceable } from '../../../../src/services/failover/archi
 import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/protection/choice.js';
 import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
 import { readComposeFiles } from '../../../../src/services/failover/protection/files.js';
-import { obstaclesTo } from '../../../../src/services/failover/protection/fitness.js';
+import { obstaclesTo } from '../../../../src/services/failover/protection/eligibility.js';
 import { assess } from '../../../../src/services/failover/protection/needs.js';
 import {
   isInterrupted,
   observe,
   type Observed,
 } from '../../../../src/services/failover/protection/observation.js';
-import type { Cover } from '../../../../src/services/failover/protection/record-changes.js';
+import type { StandbyAssignment } from '../../../../src/services/failover/protection/record-changes.js';
 import { checkRoute } from '../../../../src/services/failover/protection/routes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
@@ -103,7 +103,10 @@ function depsOf(node: string): ProtectionDeps {
 }
 
 /** Starts the container with these settings, and looks for its standby. */
-async function coverOf(HostConfig: JsonObject = {}, before: Partial<Cover> = {}): Promise<Cover> {
+async function coverOf(
+  HostConfig: JsonObject = {},
+  before: Partial<StandbyAssignment> = {},
+): Promise<StandbyAssignment> {
   const deps = depsOf('one');
   const Labels = { 'openebs.failover': 'true', 'openebs.constraint': 'node==three' };
   one.engine.containers.clear();
@@ -118,7 +121,7 @@ async function coverOf(HostConfig: JsonObject = {}, before: Partial<Cover> = {})
   const assessment = await assess(ctx, deps, observed, await readComposeFiles(ctx, deps, observed));
   const record = stub<FailoverRecord>({ name: NAME, standby: null, version: null, ...before });
   const search = { record, assessment, last: null, promisedBytes: () => 0, failedCopies };
-  return (await chooseStandby(ctx, deps, search)).cover;
+  return (await chooseStandby(ctx, deps, search)).assignment;
 }
 
 beforeEach(() => {

@@ -9,11 +9,11 @@ import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
-import { MOST_TRIES } from '../../../../src/services/failover/takeover/activation.js';
+import { MAX_ATTEMPTS } from '../../../../src/services/failover/takeover/activation.js';
 import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
 import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
-import { MOST_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
+import { MAX_CONCURRENT_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -284,7 +284,7 @@ describe('a host with a project in Ceph', () => {
     await protect('web', {}, { HostConfig: { Binds: ['data:/data'] } });
     await one.fail();
     await eventually(() => {
-      expect(mount.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+      expect(mount.mock.calls.length).toBeGreaterThan(MAX_ATTEMPTS);
     });
     expect(two.runs()).toBe(false);
     mount.mockResolvedValue('');
@@ -473,7 +473,7 @@ describe('the new host', () => {
     await one.fail();
     await untilTakeover({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
     await quiet();
-    expect(starts).toHaveBeenCalledTimes(MOST_TRIES);
+    expect(starts).toHaveBeenCalledTimes(MAX_ATTEMPTS);
     starts.mockRestore();
     await two.engine.startContainer(ctx, 'web');
     await untilRunsOn(two);
@@ -512,14 +512,14 @@ describe('the new host', () => {
     const starts = failStarts(two, "error while mounting volume 'data'");
     await one.fail();
     await eventually(() => {
-      expect(starts.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+      expect(starts.mock.calls.length).toBeGreaterThan(MAX_ATTEMPTS);
     });
     starts.mockRestore();
     await untilRunsOn(two);
   });
 
   it.each([
-    ['trap 13: starts only a few projects at the same time', Infinity, MOST_STARTS],
+    ['trap 13: starts only a few projects at the same time', Infinity, MAX_CONCURRENT_STARTS],
     ['lets the next project pass a start that only waits', 1, 6],
   ])('%s', async (_, slotMs, count) => {
     two.pace.slotMs = slotMs;

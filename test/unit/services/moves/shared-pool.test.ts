@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
-import { relieveLostHosts } from '../../../../src/operations/lost-hosts.js';
+import { takeOverFromLostHosts } from '../../../../src/operations/lost-hosts.js';
 import { rejectUnlessRoom } from '../../../../src/operations/populating/space.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
@@ -50,7 +50,7 @@ async function removeNode(node: Node, other: Node): Promise<void> {
 
 function relieve(node: Node): Promise<string[]> {
   return cluster.on(node, ({ deps, operations, snapshots }) =>
-    relieveLostHosts(ctx, { ...deps, operations, kinds: [snapshots.kind] }),
+    takeOverFromLostHosts(ctx, { ...deps, operations, kinds: [snapshots.kind] }),
   );
 }
 

@@ -7,7 +7,7 @@ import { BareHost, DB, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import type { MoveDeps } from '../../../../src/services/moves/deps.js';
-import type { Departures } from '../../../../src/services/moves/departures.js';
+import type { MoveSender } from '../../../../src/services/moves/sender.js';
 
 const own: Reservation = { operation: 'move', kind: 'move', node: 'one', hold: 'exclusive' };
 const replicas: VolumeRecord['replicas'] = [
@@ -33,7 +33,7 @@ async function undoWith(reservation: Reservation | undefined) {
       return Promise.resolve([]);
     },
   });
-  const departures = stub<Departures>({ forget: () => undefined });
+  const sender = stub<MoveSender>({ forget: () => undefined });
   const move = stub<Move>({
     id: own.operation,
     volumes: [DB],
@@ -46,7 +46,7 @@ async function undoWith(reservation: Reservation | undefined) {
     checkpoint: () => ({ nodes: [] }),
     hold: (_ctx, hold) => Promise.resolve(void effects.push(`hold ${hold}`)),
   });
-  await moveKind(stub<MoveDeps>({ ...host.deps, link }), departures).undo?.(ctx, move);
+  await moveKind(stub<MoveDeps>({ ...host.deps, link }), sender).undo?.(ctx, move);
   return { effects, hosts: (await host.volume())?.replicas.map(({ node }) => node) };
 }
 

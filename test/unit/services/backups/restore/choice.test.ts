@@ -18,8 +18,8 @@ function backup(name: string, at: number, fields: Partial<Backup> = {}): Backup 
 
 function choose(backups: Backup[], selection: Partial<Selection>, lineage?: string, source = lineage) {
   const present = lineage === undefined ? undefined : { lineage, source };
-  const stock = { repository: 'main', backups, nowMs: hour(12), presentOf: () => present };
-  const { volumes, projects, notes, problems } = chooseBackups(stock, { ids: [], ...selection });
+  const inventory = { repository: 'main', backups, nowMs: hour(12), presentOf: () => present };
+  const { volumes, projects, notes, problems } = chooseBackups(inventory, { ids: [], ...selection });
   return { hours: [...volumes, ...projects].map(({ id }) => Number(id.slice(0, 2))), notes, problems };
 }
 

@@ -1,14 +1,17 @@
 /** How the description in a backup becomes the options of a new volume. */
 import { expect, it } from 'vitest';
 import type { Backup, VolumeDescription } from '../../../../../src/services/backups/format.js';
-import { type Destination, recreationOf } from '../../../../../src/services/backups/restore/descriptions.js';
+import {
+  type RestoreDestination,
+  recreationOf,
+} from '../../../../../src/services/backups/restore/descriptions.js';
 import { stub } from '../../../../support/stub.js';
 
 const recreate = (options: Record<string, string>) =>
   recreationOf(
     stub<Backup>({ name: 'db' }),
     stub<VolumeDescription>({ options, labels: {} }),
-    stub<Destination>({ name: 'db', knownOptions: Object.keys(options) }),
+    stub<RestoreDestination>({ name: 'db', knownOptions: Object.keys(options) }),
   );
 
 it('keeps the file system with its options', () => {

@@ -1,7 +1,7 @@
 /** The guards of the old host of a move, each against the change of the records that it is there for. */
 import { beforeEach, expect, it } from 'vitest';
 import type { Link } from '../../../../src/cluster/link/link.js';
-import { type Departure, Departures } from '../../../../src/services/moves/departures.js';
+import { type OutgoingMove, MoveSender } from '../../../../src/services/moves/sender.js';
 import type { MoveDeps } from '../../../../src/services/moves/deps.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { Reservation } from '../../../../src/cluster/state/records.js';
@@ -10,7 +10,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
 
-const departure: Departure = {
+const outgoing: OutgoingMove = {
   operation: 'move',
   volume: DB,
   from: { node: 'one', pool: 'default' },
@@ -23,7 +23,7 @@ const held = volumeIs({ reservation });
 const lapsed = volumeIs({ reservation: { ...reservation, hold: 'none' } });
 
 let host: BareHost;
-let departures: Departures;
+let sender: MoveSender;
 /** The data that each pass has sent. */
 let sent: (string | undefined)[];
 
@@ -39,14 +39,14 @@ beforeEach(async () => {
       return Promise.resolve(route.output.parse(2));
     },
   });
-  departures = new Departures(stub<MoveDeps>({ ...host.deps, link }));
+  sender = new MoveSender(stub<MoveDeps>({ ...host.deps, link }));
 });
 
 const placeOfVolume = async () => (await host.volume())?.replicas[0].node;
 
 it('switches without another pass while it holds the volume', async () => {
-  await departures.copyLast(ctx, departure);
-  await departures.switchOver(ctx, departure);
+  await sender.copyLast(ctx, outgoing);
+  await sender.switchOver(ctx, outgoing);
   expect(sent).toEqual(['first']);
   expect((await host.volume())?.replicas).toMatchObject([
     { node: 'two', state: 'cutover', generation: 2 },
@@ -55,56 +55,56 @@ it('switches without another pass while it holds the volume', async () => {
 });
 
 it('repeats its last pass if the exclusive hold has lapsed in between', async () => {
-  await departures.copyLast(ctx, departure);
+  await sender.copyLast(ctx, outgoing);
   await host.writeUnseen(lapsed);
-  await departures.read(ctx, departure);
+  await sender.read(ctx, outgoing);
   host.world.contents.set(ID, 'written without the hold');
   await host.writeUnseen(held);
-  await departures.switchOver(ctx, departure);
+  await sender.switchOver(ctx, outgoing);
   expect(sent).toEqual(['first', 'written without the hold']);
 });
 
 it('marks nothing if the hold has lapsed since its last pass', async () => {
-  await departures.copyLast(ctx, departure);
+  await sender.copyLast(ctx, outgoing);
   await host.writeUnseen(lapsed);
-  await expect(departures.switchOver(ctx, departure)).rejects.toThrow('may be in use');
+  await expect(sender.switchOver(ctx, outgoing)).rejects.toThrow('may be in use');
   expect(host.world.moved.size).toBe(0);
 });
 
 it('marks nothing if it loses its last pass while it waits for the lock of the volume', async () => {
-  await departures.copyLast(ctx, departure);
+  await sender.copyLast(ctx, outgoing);
   const { locks } = host.deps.work;
   const run = locks.run.bind(locks);
   locks.run = (...call) => {
-    departures.forget('move');
+    sender.forget('move');
     return run(...call);
   };
-  await expect(departures.switchOver(ctx, departure)).rejects.toThrow('has to repeat its last pass');
+  await expect(sender.switchOver(ctx, outgoing)).rejects.toThrow('has to repeat its last pass');
   expect(host.world.moved.size).toBe(0);
 });
 
 it('runs no last pass while a host has the volume attached', async () => {
   await host.writeUnseen(attachmentIs(attachmentOf('three')));
-  await expect(departures.copyLast(ctx, departure)).rejects.toMatchObject({ code: 'in_use' });
+  await expect(sender.copyLast(ctx, outgoing)).rejects.toMatchObject({ code: 'in_use' });
   expect(sent).toEqual([]);
 });
 
 it('sends nothing to a host that was removed', async () => {
   await host.write({ [keys.node('two')]: null });
-  await expect(departures.copyLast(ctx, departure)).rejects.toThrow('was removed from the cluster');
+  await expect(sender.copyLast(ctx, outgoing)).rejects.toThrow('was removed from the cluster');
   expect(sent).toEqual([]);
 });
 
 it('does not switch to a host that was removed after the last pass', async () => {
-  await departures.copyLast(ctx, departure);
+  await sender.copyLast(ctx, outgoing);
   await host.write({ [keys.node('two')]: null });
-  await expect(departures.switchOver(ctx, departure)).rejects.toThrow('was removed from the cluster');
+  await expect(sender.switchOver(ctx, outgoing)).rejects.toThrow('was removed from the cluster');
   expect(await placeOfVolume()).toBe('one');
 });
 
 it('sends nothing while another host has the ID of this one', async () => {
   host.duplicate.host = 'clone';
-  await expect(departures.copyLast(ctx, departure)).rejects.toMatchObject({ code: 'conflict' });
+  await expect(sender.copyLast(ctx, outgoing)).rejects.toMatchObject({ code: 'conflict' });
   expect(sent).toEqual([]);
 });
 
@@ -112,8 +112,8 @@ it('sends no data that is older than its record', async () => {
   await host.write(
     volumeIs({ reservation, replicas: readyVolumeWith({ node: 'one', generation: 3 }).replicas }),
   );
-  await expect(departures.copyLast(ctx, departure)).rejects.toThrow('earlier generation');
-  await expect(departures.copyLive(ctx, departure)).rejects.toThrow('earlier generation');
+  await expect(sender.copyLast(ctx, outgoing)).rejects.toThrow('earlier generation');
+  await expect(sender.copyLive(ctx, outgoing)).rejects.toThrow('earlier generation');
   expect(sent).toEqual([]);
 });
 
@@ -124,14 +124,14 @@ it.each([
   ['another place', [volumeIs({ reservation, replicas: readyVolumeWith({ node: 'three' }).replicas })]],
 ])('does not switch the records if %s comes first', async (_what, writes) => {
   host.race(...writes);
-  await expect(departures.switchOver(ctx, departure)).rejects.toThrow('volume db');
+  await expect(sender.switchOver(ctx, outgoing)).rejects.toThrow('volume db');
   expect(await placeOfVolume()).not.toBe('two');
 });
 
 it('leaves the records alone if the new host has accepted the data first', async () => {
   const { replicas } = readyVolumeWith({ node: 'two', generation: 2 });
   host.race(volumeIs({ reservation, replicas }));
-  await departures.switchOver(ctx, departure);
+  await sender.switchOver(ctx, outgoing);
   expect((await host.volume())?.replicas).toEqual(replicas);
 });
 
@@ -140,6 +140,6 @@ it('makes the mark of an interrupted attempt durable before it switches the reco
   const mark = moveMarks.mark.bind(moveMarks);
   moveMarks.mark = (...call) => mark(...call).then(() => Promise.reject(new Error('the sync has failed')));
   for (let attempt = 0; attempt < 2; attempt++)
-    await expect(departures.switchOver(ctx, departure)).rejects.toThrow('the sync has failed');
+    await expect(sender.switchOver(ctx, outgoing)).rejects.toThrow('the sync has failed');
   expect(await placeOfVolume()).toBe('one');
 });

@@ -11,14 +11,14 @@ import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.j
 import { observeContainers } from '../observation.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
-import { type Finding, loss, note, obstacle } from './findings.js';
+import { type PreflightFinding, loss, note, obstacle } from './findings.js';
 import { keepsTag } from './images.js';
 import type { Bundle } from './bundle.js';
-import { type PathSurvey, surveyPaths } from './paths.js';
-import { surveyRoute } from './routes.js';
+import { type PathPreflight, checkPaths } from './paths.js';
+import { preflightRoute } from './routes.js';
 
 /** What a project would find on another host. */
-export interface Survey extends PathSurvey {
+export interface Preflight extends PathPreflight {
   /** The volumes of other drivers that its containers would create there. */
   readonly newVolumes: string[];
 }
@@ -38,7 +38,12 @@ interface Subject {
  * Compares what a project needs with what another host has.
  * @throws `unavailable` if that host is down; `invalid_argument` if its setting CLUSTER_API is off
  */
-export async function surveyHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<Survey> {
+export async function checkHost(
+  ctx: Ctx,
+  deps: SendingDeps,
+  bundle: Bundle,
+  node: string,
+): Promise<Preflight> {
   const findings = await askPlugin(ctx, deps, bundle, node);
   const subject = {
     deps,
@@ -47,48 +52,56 @@ export async function surveyHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, no
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
-  findings.push(...(await surveyContainers(ctx, subject)), ...surveyReferences(subject));
+  findings.push(...(await checkContainers(ctx, subject)), ...checkReferences(subject));
   const architecture = await deps.hosts.engineOf(node).architecture(ctx);
   for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
-    findings.push(...(await surveyImage(ctx, subject, image, architecture)));
-  for (const network of bundle.networks) findings.push(...(await surveyNetwork(ctx, subject, network)));
+    findings.push(...(await checkImage(ctx, subject, image, architecture)));
+  for (const network of bundle.networks) findings.push(...(await checkNetwork(ctx, subject, network)));
   const newVolumes: string[] = [];
   for (const volume of bundle.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
       findings.push(
-        ...(await surveyUsers(ctx, subject, volume)),
-        ...(await surveyBorrowed(ctx, subject, volume)),
+        ...(await checkUsers(ctx, subject, volume)),
+        ...(await checkBorrowed(ctx, subject, volume)),
       );
       continue;
     }
     const isThere = (await subject.engine.inspect(ctx, 'volumes', volume.name)) !== null;
     if (!isThere) newVolumes.push(volume.name);
-    findings.push(...surveyForeignVolume(subject, volume, isThere));
+    findings.push(...checkForeignVolume(subject, volume, isThere));
   }
-  const paths = await surveyPaths(ctx, deps, bundle, node);
+  const paths = await checkPaths(ctx, deps, bundle, node);
   return { ...paths, newVolumes, findings: [...findings, ...paths.findings] };
 }
 
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
-export async function surveyOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<Survey> {
-  const findings: Finding[] = [];
+export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<Preflight> {
+  const findings: PreflightFinding[] = [];
   for (const volume of bundle.volumes.filter(({ id }) => id !== null))
-    findings.push(...(await surveyUsers(ctx, { deps, bundle }, volume)));
+    findings.push(...(await checkUsers(ctx, { deps, bundle }, volume)));
   return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
 }
 
-async function askPlugin(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<Finding[]> {
+async function askPlugin(
+  ctx: Ctx,
+  deps: SendingDeps,
+  bundle: Bundle,
+  node: string,
+): Promise<PreflightFinding[]> {
   const { project, containers } = bundle;
   const host = deps.records.nodeName(node);
   const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
-  const { snapshots, portProblems } = await deps.link.request(ctx, node, surveyRoute, { project, ports });
+  const { snapshots, portProblems } = await deps.link.request(ctx, node, preflightRoute, { project, ports });
   const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
   if (snapshots.length === 0) return findings;
   const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs project rm ${project} ${snapshots.join(' ')}"`;
   return [...findings, obstacle(text)];
 }
 
-async function surveyContainers(ctx: Ctx, { deps, bundle, engine, host }: Subject): Promise<Finding[]> {
+async function checkContainers(
+  ctx: Ctx,
+  { deps, bundle, engine, host }: Subject,
+): Promise<PreflightFinding[]> {
   const { containers: namesakes } = await observeContainers(
     ctx,
     { engine, records: deps.records },
@@ -100,7 +113,7 @@ async function surveyContainers(ctx: Ctx, { deps, bundle, engine, host }: Subjec
         `host ${host} has a project ${bundle.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
       ),
     ];
-  const findings: Finding[] = [];
+  const findings: PreflightFinding[] = [];
   for (const { name } of bundle.containers)
     if (await engine.inspect(ctx, 'containers', name))
       findings.push(obstacle(`host ${host} has a container with the name ${name}: rename or remove it`));
@@ -108,7 +121,7 @@ async function surveyContainers(ctx: Ctx, { deps, bundle, engine, host }: Subjec
 }
 
 /** Checks what the containers say about other containers and about hosts. */
-function surveyReferences({ bundle: { containers }, node, host }: Subject): Finding[] {
+function checkReferences({ bundle: { containers }, node, host }: Subject): PreflightFinding[] {
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
   return containers.flatMap(({ name, spec }) => {
     const findings = containersOf(spec)
@@ -123,12 +136,12 @@ function surveyReferences({ bundle: { containers }, node, host }: Subject): Find
   });
 }
 
-async function surveyImage(
+async function checkImage(
   ctx: Ctx,
   { deps, engine, host }: Subject,
   { id, reference }: SavedImage,
   architecture: string,
-): Promise<Finding[]> {
+): Promise<PreflightFinding[]> {
   const own = await deps.engine.inspect(ctx, 'images', id);
   if (own === null) return [obstacle(`its image ${reference} was removed: run "docker compose up -d" first`)];
   if (!runsOn(own, architecture))
@@ -143,7 +156,7 @@ async function surveyImage(
   return [note(text)];
 }
 
-async function surveyNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): Promise<Finding[]> {
+async function checkNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): Promise<PreflightFinding[]> {
   const { deps, bundle, engine, host } = subject;
   const { name } = network;
   const there = await engine.inspect(ctx, 'networks', name);
@@ -164,11 +177,11 @@ async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedV
 }
 
 /** Only one host at a time can use a volume. */
-async function surveyUsers(
+async function checkUsers(
   ctx: Ctx,
   { deps, bundle }: Pick<Subject, 'deps' | 'bundle'>,
   { name }: SavedVolume,
-): Promise<Finding[]> {
+): Promise<PreflightFinding[]> {
   const { records } = deps;
   const users = await deps.engine.volumeUsers(ctx, name);
   const others = users.filter((user) => !bundle.containers.some((one) => one.name === user));
@@ -184,11 +197,11 @@ async function surveyUsers(
 }
 
 /** Checks an openebs volume of another project. `introduceVolumes` checks the others. */
-async function surveyBorrowed(
+async function checkBorrowed(
   ctx: Ctx,
   { engine, host }: Subject,
   { name, id }: SavedVolume,
-): Promise<Finding[]> {
+): Promise<PreflightFinding[]> {
   if (id !== null) return [];
   if ((await engine.inspect(ctx, 'volumes', name))?.Driver === 'local')
     return [obstacle(`host ${host} has a local volume with the name ${name}: remove that one`)];
@@ -202,7 +215,11 @@ export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): bo
   return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(device));
 }
 
-function surveyForeignVolume({ bundle, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
+function checkForeignVolume(
+  { bundle, host }: Subject,
+  volume: SavedVolume,
+  isThere: boolean,
+): PreflightFinding[] {
   if (isOnEveryHost(volume)) return [];
   const {
     name,

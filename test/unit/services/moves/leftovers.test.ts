@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import type { MoveDeps } from '../../../../src/services/moves/deps.js';
-import { MoveRemains } from '../../../../src/services/moves/remains.js';
+import { MoveLeftovers } from '../../../../src/services/moves/leftovers.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { ReplicaRecord, Reservation } from '../../../../src/cluster/state/records.js';
 import {
@@ -28,7 +28,7 @@ const reservation: Reservation = { operation: 'move', kind: 'move', node: 'one',
 const noVolume: Writes = { [keys.volume('db')]: null };
 
 let host: BareHost;
-let remains: MoveRemains;
+let leftovers: MoveLeftovers;
 /** Awaited when this host asks another one to settle. */
 let whenAsked: (node: string, request: unknown) => Promise<unknown>;
 let isBeingTakenDown: boolean;
@@ -40,7 +40,7 @@ beforeEach(async () => {
   const link = stub<Link>({
     request: (_ctx, node, route, request) => whenAsked(node, request).then(() => route.output.parse(null)),
   });
-  remains = new MoveRemains(stub<MoveDeps>({ ...host.deps, link }));
+  leftovers = new MoveLeftovers(stub<MoveDeps>({ ...host.deps, link }));
 });
 
 function mark(successor = { node: 'two', pool: 'default', generation: 2 }, volumeId = ID): void {
@@ -48,7 +48,7 @@ function mark(successor = { node: 'two', pool: 'default', generation: 2 }, volum
 }
 
 async function settle(): Promise<'marked' | 'in use' | 'deleted'> {
-  await remains.settle(ctx, DB);
+  await leftovers.settle(ctx, DB);
   if (host.world.moved.has(ID)) return 'marked';
   return host.world.backing.has(ID) ? 'in use' : 'deleted';
 }
@@ -102,7 +102,7 @@ describe('marked data', () => {
 
   it('stays if its volume has no record', async () => {
     await host.write(noVolume);
-    await remains.tidy(ctx);
+    await leftovers.tidy(ctx);
     expect(host.world.moved.has(ID)).toBe(true);
   });
 
@@ -113,7 +113,7 @@ describe('marked data', () => {
   ])('of a removed volume %s', async (_what, trashed, unavailableMs, isKept) => {
     await host.write(volumeIsInTrash({ replicas: [trashed] }));
     host.unavailableMs.set('two', unavailableMs);
-    await remains.tidy(ctx);
+    await leftovers.tidy(ctx);
     expect(host.world.moved.has(ID)).toBe(isKept);
   });
 
@@ -200,14 +200,14 @@ describe('received data', () => {
     ['its volume is removed', false, noVolume],
   ])('when %s, is kept: %s', async (_when, isKept, records) => {
     await host.write(records);
-    await remains.tidy(ctx);
+    await leftovers.tidy(ctx);
     expect(host.world.incoming.has(ID)).toBe(isKept);
   });
 
   it('stays if only the cache lacks its volume', async () => {
     await host.write(noVolume);
     await host.writeUnseen({ [keys.target(ID)]: '{}' });
-    await remains.tidy(ctx);
+    await leftovers.tidy(ctx);
     expect(host.world.incoming.has(ID)).toBe(true);
   });
 
@@ -221,7 +221,7 @@ describe('received data', () => {
   ])('stays while %s', async (_when, cause) => {
     await host.write(noVolume);
     cause();
-    await remains.tidy(ctx);
+    await leftovers.tidy(ctx);
     expect(host.world.incoming.has(ID)).toBe(true);
   });
 });

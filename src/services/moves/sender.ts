@@ -24,7 +24,7 @@ import { flushVolume } from './flush.js';
 import { passRoute } from './receiver.js';
 
 /** A move, as its old host sees it. */
-export interface Departure {
+export interface OutgoingMove {
   /** The ID of the operation. */
   readonly operation: string;
   readonly volume: VolumeKey;
@@ -42,7 +42,7 @@ export class PassError extends AppError {}
 const TARGET_MS = 60_000;
 
 /** Sends the volumes of this host away. Each method can be repeated, and does nothing if the records name the new place. */
-export class Departures {
+export class MoveSender {
   readonly #deps: MoveDeps;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
   readonly #complete = new Map<string, number>();
@@ -55,7 +55,10 @@ export class Departures {
    * Returns the newest record of the volume; null if it is in its new place.
    * @throws `conflict` if the move cannot go on
    */
-  async read(ctx: Ctx, { operation, volume: { name }, from, to }: Departure): Promise<VolumeRecord | null> {
+  async read(
+    ctx: Ctx,
+    { operation, volume: { name }, from, to }: OutgoingMove,
+  ): Promise<VolumeRecord | null> {
     rejectIfDuplicateNode(this.#deps, name);
     const volume = await this.#deps.records.fetch(ctx, name);
     if (volume?.reservation?.operation === operation) {
@@ -68,18 +71,18 @@ export class Departures {
   }
 
   /** Copies the data while containers may write to it. */
-  async copyLive(ctx: Ctx, departure: Departure): Promise<void> {
-    const volume = await this.read(ctx, departure);
+  async copyLive(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
+    const volume = await this.read(ctx, outgoing);
     if (volume === null) return;
     await flushVolume(ctx, this.#deps, volume);
-    await this.#pass(ctx, departure, volume, false);
+    await this.#pass(ctx, outgoing, volume, false);
   }
 
   /** Copies all that the new replica lacks. The operation must hold the volume exclusively. */
-  async copyLast(ctx: Ctx, departure: Departure): Promise<void> {
+  async copyLast(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
     const { work } = this.#deps;
-    const volume = await this.read(ctx, departure);
-    if (volume === null || this.#complete.has(departure.operation)) return;
+    const volume = await this.read(ctx, outgoing);
+    if (volume === null || this.#complete.has(outgoing.operation)) return;
     this.#rejectIfUsed(volume);
     await this.#requireData(volume);
     // This makes the target close the backing file.
@@ -87,25 +90,25 @@ export class Departures {
     await work.locks.run(limited, volume.name, () =>
       work.converge(limited, volume.name, { detachNow: true }),
     );
-    this.#complete.set(departure.operation, await this.#pass(ctx, departure, volume, true));
+    this.#complete.set(outgoing.operation, await this.#pass(ctx, outgoing, volume, true));
   }
 
   /** Marks the data here as moved, and then makes the new replica the active one. */
-  async switchOver(ctx: Ctx, departure: Departure): Promise<void> {
+  async switchOver(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
     const { pools, records, work } = this.#deps;
-    const volume = await this.read(ctx, departure);
+    const volume = await this.read(ctx, outgoing);
     if (volume === null) return;
     const replica = replicaOf(volume);
     const { moveMarks } = pools.of(replica.pool);
-    if (!records.isOfCluster(departure.to.node)) {
+    if (!records.isOfCluster(outgoing.to.node)) {
       await work.locks.run(ctx, volume.name, () => moveMarks.unmark(replica));
-      throw this.#removedHostError(departure);
+      throw this.#removedHostError(outgoing);
     }
-    if ((await moveMarks.find(replica)) === null) await this.copyLast(ctx, departure);
+    if ((await moveMarks.find(replica)) === null) await this.copyLast(ctx, outgoing);
     await work.locks.run(ctx, volume.name, async () => {
-      const generation = await this.#mark(ctx, departure, volume);
+      const generation = await this.#mark(ctx, outgoing, volume);
       await failPoint('before move record');
-      await this.#record(ctx, departure, volume, generation);
+      await this.#record(ctx, outgoing, volume, generation);
     });
   }
 
@@ -114,25 +117,25 @@ export class Departures {
     this.#complete.delete(operation);
   }
 
-  async #pass(ctx: Ctx, departure: Departure, volume: VolumeRecord, isLast: boolean): Promise<number> {
+  async #pass(ctx: Ctx, outgoing: OutgoingMove, volume: VolumeRecord, isLast: boolean): Promise<number> {
     const { link, records, targets } = this.#deps;
-    const { operation, to } = departure;
-    if (!records.isOfCluster(to.node)) throw this.#removedHostError(departure);
+    const { operation, to } = outgoing;
+    if (!records.isOfCluster(to.node)) throw this.#removedHostError(outgoing);
     try {
       await this.#requireData(volume);
       await targets.startKeeper(ctx);
-      const request = { pool: to.pool, operation, volume: departure.volume, isLast };
-      return await link.request(ctx, to.node, passRoute, request, departure.progress);
+      const request = { pool: to.pool, operation, volume: outgoing.volume, isLast };
+      return await link.request(ctx, to.node, passRoute, request, outgoing.progress);
     } catch (cause) {
       ctx.signal.throwIfAborted();
-      this.#rejectIfLost(departure, cause);
+      this.#rejectIfLost(outgoing, cause);
       const { code, message } = AppError.from(cause);
       throw new PassError(code, message, { cause });
     }
   }
 
   /** The volume and its stopped containers do not wait for a new host that is lost. */
-  #rejectIfLost({ volume, to, timeoutMs }: Departure, cause: unknown): void {
+  #rejectIfLost({ volume, to, timeoutMs }: OutgoingMove, cause: unknown): void {
     const { liveness, node, records } = this.#deps;
     if (to.node === node || !isUnavailable(liveness, to.node, timeoutMs)) return;
     const text =
@@ -155,7 +158,7 @@ export class Departures {
   }
 
   /** Returns the generation of the new replica. */
-  async #mark(ctx: Ctx, { operation, from, to }: Departure, volume: VolumeRecord): Promise<number> {
+  async #mark(ctx: Ctx, { operation, from, to }: OutgoingMove, volume: VolumeRecord): Promise<number> {
     const { pools, targets } = this.#deps;
     const replica = replicaOf(volume);
     const { moveMarks } = pools.of(replica.pool);
@@ -173,8 +176,8 @@ export class Departures {
     return generation;
   }
 
-  async #record(ctx: Ctx, departure: Departure, volume: VolumeRecord, generation: number): Promise<void> {
-    const { operation, from, to } = departure;
+  async #record(ctx: Ctx, outgoing: OutgoingMove, volume: VolumeRecord, generation: number): Promise<void> {
+    const { operation, from, to } = outgoing;
     const target = await planTargetRecord(this.#deps, withCutoverReplica(volume, to, generation));
     await this.#deps.records.relocate(ctx, volume, target, (now) => {
       if (isAt(activeReplica(now), to)) return null;
@@ -192,7 +195,7 @@ export class Departures {
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
   }
 
-  #removedHostError({ volume, to }: Departure): AppError {
+  #removedHostError({ volume, to }: OutgoingMove): AppError {
     const host = this.#deps.records.nodeName(to.node);
     return new AppError(
       'conflict',

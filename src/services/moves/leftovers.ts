@@ -44,7 +44,7 @@ interface SettleRequest extends VolumeKey {
   readonly pool?: string | undefined;
 }
 
-/** Calls `MoveRemains.settle`. */
+/** Calls `MoveLeftovers.settle`. */
 export const settleRoute: RequestRoute<SettleRequest, null> = {
   name: 'settle-move',
   action: 'finish the move on',
@@ -58,7 +58,7 @@ export const settleRoute: RequestRoute<SettleRequest, null> = {
  */
 const ASK_MS = 15_000;
 
-export class MoveRemains {
+export class MoveLeftovers {
   readonly #deps: MoveDeps;
   /** By volume ID: received data is discarded only between two passes. */
   readonly #passes = new KeyedMutex();
@@ -192,7 +192,7 @@ export class MoveRemains {
 
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
     const { node } = this.#deps;
-    if (this.#isStranded(volume, moved)) return this.#takeBack(ctx, volume, moved);
+    if (this.#isAbandoned(volume, moved)) return this.#takeBack(ctx, volume, moved);
     if (isInCutover(volume)) return false;
     if (isAt(activeReplica(volume), { node, pool: moved.pool }))
       return volume.reservation?.kind !== MOVE && this.#unmarkUnlessCutOver(ctx, volume, moved);
@@ -201,7 +201,7 @@ export class MoveRemains {
   }
 
   /** True if the new replica was never accepted, and its move has given up or has lost its host. */
-  #isStranded(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
+  #isAbandoned(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
     const isRemoved = !this.#deps.records.isOfCluster(successor.node);
     const active = activeReplica(volume);
     // Out of a shared pool, the new host also makes the mark. It may have been lost before the switch.
@@ -276,7 +276,7 @@ export class MoveRemains {
     const { pool, successor } = moved;
     const target = await ownTarget(ctx, this.#deps, volume, pool);
     const isRecorded = await records.relocate(ctx, volume, target, (now) => {
-      if (!this.#isStranded(now, moved)) return null;
+      if (!this.#isAbandoned(now, moved)) return null;
       const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
       return {
         ...withCutoverReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),

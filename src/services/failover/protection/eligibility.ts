@@ -9,7 +9,7 @@ import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { ambiguousNetworkText } from '../../../docker/creation.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
-import { membersOf } from '../members.js';
+import { inspectContainersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
 import { originOf, subnetsOf } from './needs.js';
@@ -28,7 +28,7 @@ export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs):
   if (!deps.sharesEngine)
     return ['has the setting CLUSTER_API off: run "sudo docker openebs set CLUSTER_API=on" there'];
   if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
-  if ((await membersOf(ctx, deps, name)).length > 0)
+  if ((await inspectContainersOf(ctx, deps, name)).length > 0)
     return [`has a ${titleOf(name)} too: remove one of them`];
   const obstacles = [
     ...(await takenNames(ctx, deps, needs)),
