@@ -19,7 +19,7 @@ import {
   replicaOf,
   withActiveReplica,
 } from '../volumes/records/volume.js';
-import type { Room } from '../volumes/space/snapshot-space.js';
+import type { ReservedSpace } from '../volumes/space/snapshot-space.js';
 import { rejectIfDuplicateNode, missingSnapshotError } from '../volumes/volume-errors.js';
 import type { SnapshotChanges } from '../volumes/snapshot-changes.js';
 
@@ -96,7 +96,7 @@ function describeSource({ name, fileSystemBytes, sizeBytes }: Snapshot): Exchang
  * The space that the prepared data will need when containers overwrite it. It is reserved until the switch.
  */
 interface Claim {
-  readonly room: Room;
+  readonly room: ReservedSpace;
   readonly purpose: 'copy' | 'exchange';
   readonly timer: NodeJS.Timeout;
 }
@@ -150,7 +150,7 @@ export class RollbackReplicas {
     await targets.startKeeper(ctx);
     this.#release(volume);
     const claimBytes = await snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrowAsFinal);
-    let room: Room | undefined;
+    let room: ReservedSpace | undefined;
     try {
       room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
       await snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
@@ -247,7 +247,7 @@ export class RollbackReplicas {
     await poolOf(this.#deps.pools, volume).snapshots.discardRollBack(replicaOf(volume));
   }
 
-  #keep({ log }: Ctx, volume: VolumeRecord, room: Room, purpose: Claim['purpose']): void {
+  #keep({ log }: Ctx, volume: VolumeRecord, room: ReservedSpace, purpose: Claim['purpose']): void {
     const { name, reservation } = volume;
     const discardIfAbandoned = () => {
       if (this.#deps.records.readableVolume(name)?.reservation?.operation === reservation?.operation) return;

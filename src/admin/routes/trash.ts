@@ -2,14 +2,14 @@
 import { z } from 'zod';
 import type { EarlyDeletion } from '../../cluster/state/records.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
-import type { RestoredVolume } from '../../volumes/trash/trash-service.js';
+import type { TrashRestoreResult } from '../../volumes/trash/trash-service.js';
 import { get, post } from '../route.js';
 
 /** Carries out the requests: see volumes/trash/trash-service.ts. In both lists, the most recent is first. */
 export interface TrashRequests {
   list(): readonly DeletedVolumeView[];
   earlyDeletions(): readonly EarlyDeletion[];
-  restore(nameOrId: string, newName: string | undefined): Promise<RestoredVolume>;
+  restore(nameOrId: string, newName: string | undefined): Promise<TrashRestoreResult>;
   remove(nameOrId: string, now: boolean): Promise<void>;
 }
 

@@ -82,7 +82,7 @@ export interface Snapshots {
    * @throws `in_use` while a device or a target has the data open (see `Targets.release`); `not_found` if the snapshot is missing;
    * `conflict` if the snapshot of another operation has the name of `kept`; `no_space`
    */
-  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number>;
+  rollBack(ctx: Ctx, replica: Replica, rollback: ReplicaRollback): Promise<number>;
   /**
    * Creates the data of a new replica from a snapshot in the same pool, in one atomic step. The data is independent of its origin.
    * Does nothing if the replica has data already, even if the origin is gone.
@@ -174,7 +174,7 @@ export interface SnapshotCost {
 /** Gets reports while data is copied. The last one has `doneBytes === totalBytes`. */
 export type Progress = (doneBytes: number, totalBytes: number) => void;
 
-export interface Rollback {
+export interface ReplicaRollback {
   /** The snapshot whose data the replica gets. */
   readonly name: string;
   /** The label for the data that is replaced. With `exchangedWith`, the snapshot itself becomes the data, in the same atomic step. */

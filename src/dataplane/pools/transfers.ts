@@ -36,13 +36,13 @@ export interface Transfers {
    * Predicts how much more space a pool needs for an offer. If snapshots share blocks, they can need more.
    * @throws `unavailable` if the pool cannot be used
    */
-  spaceFor(destination: Destination, offer: Offer): Promise<ClaimedBytes>;
+  spaceFor(destination: TransferDestination, offer: Offer): Promise<ClaimedBytes>;
   /**
    * Runs one pass. However this call ends, a later one continues with the data that has arrived.
    * @throws what `send` throws; `no_space`; `conflict` if the pool has data of the volume already, also in its trash;
    * `invalid_argument` if the pool cannot store a replica of that size
    */
-  receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received>;
+  receive(ctx: Ctx, destination: TransferDestination, pass: Pass): Promise<Received>;
   /**
    * Makes the received data and snapshots the replica of this pool. Does nothing if it has done that before.
    * @throws `not_found` unless the latest pass was a last pass, and has resolved; `conflict` if other data has taken its place
@@ -53,7 +53,7 @@ export interface Transfers {
 }
 
 /** The replica that a transfer is to make. */
-export type Destination = Pick<Replica, 'pool' | 'volumeId' | 'isThick'>;
+export type TransferDestination = Pick<Replica, 'pool' | 'volumeId' | 'isThick'>;
 
 /** Describes the source replica of a pass, as it is in its pool now. */
 export interface Offer {

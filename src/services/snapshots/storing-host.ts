@@ -7,7 +7,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import type { LinkRoutes } from '../../cluster/link/link.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
-import { type Room, ShortageError } from '../../volumes/space/snapshot-space.js';
+import { type ReservedSpace, ShortageError } from '../../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../../volumes/using/write-pauses.js';
 import type { SnapshotDeps } from './deps.js';
 import { requireVolume } from './hosts.js';
@@ -69,7 +69,7 @@ async function findShortage(
   deps: SnapshotDeps,
   volumes: readonly VolumeKey[],
 ): Promise<Shortage | null> {
-  const rooms: Room[] = [];
+  const rooms: ReservedSpace[] = [];
   try {
     for (const key of volumes) {
       const volume = await requireVolume(ctx, deps, key);
@@ -109,7 +109,7 @@ interface Capture {
   readonly attempt: string;
   readonly volume: VolumeRecord;
   readonly name: string;
-  readonly room: Room;
+  readonly room: ReservedSpace;
   readonly lease: NodeJS.Timeout;
   /** Ends the work that is in progress. */
   readonly ending: AbortController;

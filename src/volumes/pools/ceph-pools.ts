@@ -11,12 +11,12 @@ import {
 } from '../../dataplane/pools/ceph/client/health.js';
 import { Ownership } from '../../dataplane/pools/ceph/client/ownership.js';
 import {
-  leastRights,
+  minimalPermissions,
   listImages,
   logIn,
   readOwner,
-  tryRights,
-} from '../../dataplane/pools/ceph/client/trial.js';
+  checkPermissions,
+} from '../../dataplane/pools/ceph/client/permissions.js';
 import { canWrite, WRITE_TEST_MS } from '../../dataplane/pools/ceph/client/write-test.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -157,7 +157,7 @@ export class CephPools {
       this.#rejectIfTaken(pool);
       await listImages(ctx, ceph, pool);
       if (!force) await this.#rejectIfForeign(ctx, pool);
-      await tryRights(ctx, ceph, pool, node);
+      await checkPermissions(ctx, ceph, pool, node);
       await new Ownership(ceph, pool).claim(ctx, this.#cluster());
       const record = await this.#record(ctx, { ...given, fsid: pool.fsid, monitors: pool.monitors });
       if (isDefault) await this.setDefault(ctx, pool.name);
@@ -407,17 +407,17 @@ async function repeat(name: string, write: () => Promise<boolean>): Promise<void
 }
 
 function remarksOn(pool: CephPool, { hosts }: CephPoolView): string[] {
-  const troubled = Map.groupBy(
+  const unhealthy = Map.groupBy(
     hosts.filter(({ state }) => state !== 'ok'),
     ({ problem }) => problem,
   );
-  const remarks = [...troubled].map(
+  const remarks = [...unhealthy].map(
     ([problem, found]) => `${few(found.map(({ host }) => host))} cannot use the pool yet: ${problem}`,
   );
   if (pool.user !== 'admin') return remarks;
   return [
     ...remarks,
     'each host now has the key of client.admin, which can destroy all of Ceph. A key with fewer rights is enough: create one with ' +
-      `"ceph auth get-or-create client.openebs ${leastRights(pool)} -o FILE", and repeat this command with --keyring FILE`,
+      `"ceph auth get-or-create client.openebs ${minimalPermissions(pool)} -o FILE", and repeat this command with --keyring FILE`,
   ];
 }

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import { findImage } from '../../dataplane/pools/file/disks/image-identity.js';
+import { findPoolImage } from '../../dataplane/pools/file/disks/image-identity.js';
 import { ManagedPools } from '../../dataplane/pools/file/disks/managed-pools.js';
 import { findMemoryProblems } from '../../dataplane/pools/file/disks/memory.js';
 import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
@@ -179,7 +179,7 @@ export class PoolService {
     const source = mounts.sourceOf(name);
     if (source === undefined) return { kind: 'directory', source: paths.pool(name) };
     if (source.kind === 'device') return { kind: 'device', source: mounts.deviceAt(name) ?? '' };
-    const image = await findImage(paths, source).catch(() => null);
+    const image = await findPoolImage(paths, source).catch(() => null);
     return { kind: 'image', source: image?.onHost ?? sourceFile(paths, source) };
   }
 
@@ -305,11 +305,11 @@ export class PoolService {
 
 function viewOfCephPool({ hosts, name, source, volumes }: CephPoolView): PoolView {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
-  const troubled = Map.groupBy(
+  const unhealthy = Map.groupBy(
     hosts.filter(({ state }) => state !== 'ok'),
     ({ state }) => state,
   );
-  const problem = [...troubled]
+  const problem = [...unhealthy]
     .map(([state, found]) => `${state} on ${few(found.map(({ host }) => host))}: ${found[0]?.problem ?? ''}`)
     .join('; ');
   const facts = { ...UNKNOWN, name, kind: 'ceph', source, sizeBytes, freeBytes, hasInstantSnapshots: true };

@@ -129,29 +129,29 @@ export function unclaimedBytes(disk: PoolSpace, volumes: readonly VolumeSpace[])
  * Returns how many more free bytes the disk needs, so that no write to its volumes fails. What the volumes could take later does not
  * count, because their balloons hold that back. The result is 0 or less if even the whole trash would give them no space.
  * Call it only while one of them writes.
- * @param leastBytes what the volumes need together, besides the space for their writers
+ * @param minBytes what the volumes need together, besides the space for their writers
  */
 export function demandOnTrash(
   disk: PoolSpace,
   volumes: readonly VolumeSpace[],
-  { leastBytes, trashBytes }: { readonly leastBytes: number; readonly trashBytes: number },
+  { minBytes, trashBytes }: { readonly minBytes: number; readonly trashBytes: number },
 ): number {
   const usable = usableBytes(disk, volumes);
   const ahead = Math.min(sum(volumes.map(urgentBytes)), Math.max(AHEAD_BYTES, reserveOf(disk)));
-  const needed = Math.min(sum(volumes.map(capacityOf)), leastBytes + ahead);
+  const needed = Math.min(sum(volumes.map(capacityOf)), minBytes + ahead);
   if (needed === 0 || usable + trashBytes <= 0) return 0;
   return Math.min(needed / GIVEN - usable, enoughFreeBytes(disk) - disk.freeBytes);
 }
 
 /**
- * Returns how much of its reserve a disk lends to its volumes, so that they have `leastBytes` without a purge. The trash secures the loan: it is purged when a volume writes into that space.
+ * Returns how much of its reserve a disk lends to its volumes, so that they have `minBytes` without a purge. The trash secures the loan: it is purged when a volume writes into that space.
  */
 export function loanFromReserve(
   disk: PoolSpace,
   volumes: readonly VolumeSpace[],
-  { leastBytes, trashBytes }: { readonly leastBytes: number; readonly trashBytes: number },
+  { minBytes, trashBytes }: { readonly minBytes: number; readonly trashBytes: number },
 ): number {
-  const missing = Math.min(sum(volumes.map(capacityOf)), leastBytes) / GIVEN - usableBytes(disk, volumes);
+  const missing = Math.min(sum(volumes.map(capacityOf)), minBytes) / GIVEN - usableBytes(disk, volumes);
   return Math.max(0, Math.min(Math.ceil(missing), trashBytes, reserveOf(disk) - UNLENT_BYTES));
 }
 

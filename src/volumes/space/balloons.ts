@@ -161,7 +161,7 @@ export class Balloons {
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
-      await this.#keepBeforeUse(withDeadline(ctx, RESIZE_MS), disk.id, activeReplica(volume).pool);
+      await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, activeReplica(volume).pool);
     this.#schedule(this.#pauseAfter(disk));
   }
 
@@ -169,10 +169,10 @@ export class Balloons {
    * Rebalances the balloons, and also waits for slow resizes, because a container writes as soon as its mount
    * is answered.
    */
-  async #keepBeforeUse(ctx: Ctx, diskId: string, pool: string): Promise<void> {
+  async #rebalanceAndWait(ctx: Ctx, diskId: string, pool: string): Promise<void> {
     const resizes = this.#resizesOn(diskId);
     for (let round = 1; round <= ROUNDS && !ctx.signal.aborted; round++) {
-      await this.#keep(ctx, pool);
+      await this.#rebalance(ctx, pool);
       if (!resizes.isBusy) return;
       // Each resize logs its own failure, and the next check repeats it.
       await unlessAborted(resizes.awaitAll(), ctx.signal).catch(() => undefined);
@@ -212,7 +212,7 @@ export class Balloons {
     try {
       const disk = await this.#deps.pools.of(pool).disk();
       if (disk.freeBytes < enoughFreeBytes(disk))
-        await this.#keepBeforeUse(withDeadline(ctx, RESIZE_MS), disk.id, pool);
+        await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, pool);
     } catch (err) {
       ctx.log.debug({ pool, err }, 'the balloons of the pool change later');
     }
@@ -265,7 +265,7 @@ export class Balloons {
         !this.#isPlanned(disk, hasChanged) ||
         (await this.#haveWritersChanged(disk.id, disk.pool))
       )
-        await this.#keep(ctx, disk.pool);
+        await this.#rebalance(ctx, disk.pool);
       return this.#pauseAfter(disk);
     });
     return Math.min(MAX_PAUSE_MS, ...(await Promise.all(pauses)));
@@ -322,7 +322,7 @@ export class Balloons {
   }
 
   /** Resizes the balloons on the disk of the pool. Slow resizes are still running afterwards. */
-  async #keep(ctx: Ctx, pool: string): Promise<void> {
+  async #rebalance(ctx: Ctx, pool: string): Promise<void> {
     const { id } = await this.#deps.pools.of(pool).disk();
     const resizes = this.#resizesOn(id);
     await this.#locks.run(id, ctx.signal, async () => {
@@ -371,8 +371,8 @@ export class Balloons {
 
   /** Lists the trash only if the volumes need a loan. */
   async #loanOf(pool: string, disk: PoolDisk, volumes: readonly MountedVolume[]): Promise<number> {
-    const leastBytes = leastBytesOf(volumes);
-    const loanFor = (trashBytes: number) => loanFromReserve(disk, volumes, { leastBytes, trashBytes });
+    const minBytes = minBytesOf(volumes);
+    const loanFor = (trashBytes: number) => loanFromReserve(disk, volumes, { minBytes, trashBytes });
     if (!this.#hasTrash() || loanFor(Infinity) === 0) return 0;
     return loanFor(await this.#deps.trash.bytesOnDiskOf(pool));
   }
@@ -515,14 +515,14 @@ function demandOf(
   volumes: readonly MountedVolume[],
   writers: readonly MountedVolume[],
 ): Demand {
-  const leastBytes = leastBytesOf(volumes);
+  const minBytes = minBytesOf(volumes);
   return {
-    bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { leastBytes, trashBytes }),
+    bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { minBytes, trashBytes }),
     why: `pool ${pool} was running out of space during writes to ${few(writers.map(({ name }) => name))}`,
   };
 }
 
-function leastBytesOf(volumes: readonly MountedVolume[]): number {
+function minBytesOf(volumes: readonly MountedVolume[]): number {
   const growing = volumes.filter(({ growth }) => growth > 0);
   return Math.max(
     growing.every(({ isMountedHere }) => isMountedHere) ? MIN_BYTES.local : MIN_BYTES.remote,
@@ -547,10 +547,10 @@ function planOf(
   const smallestShare = Math.max(0, disk.freeBytes - reserveOf(disk)) / Math.max(1, volumes.length);
   // It takes several checks to notice a writer and to give it more.
   const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
-  const leastPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
+  const minPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
   return {
     urgentBytes: urgentBytesOf(volumes),
-    watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(leastPauseMs, fillMs)),
+    watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
     freeBytes: disk.freeBytes,
     toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
     hasBalloons: volumes.some(({ balloon }) => balloon > 0),

@@ -39,7 +39,7 @@ export interface SnapshotSpaceNeed {
 }
 
 /** Space that no volume can take until `release`. */
-export interface Room extends Disposable {
+export interface ReservedSpace extends Disposable {
   /** Reports the progress of a copy, so that its space does not count twice. */
   readonly progress: Progress;
   /**
@@ -91,7 +91,7 @@ export class SnapshotSpace {
    * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the volume's balloon.
    * @throws `no_space` if the pool has too little; `unavailable` if it cannot be read
    */
-  reserve(ctx: Ctx, need: SnapshotSpaceNeed): Promise<Room> {
+  reserve(ctx: Ctx, need: SnapshotSpaceNeed): Promise<ReservedSpace> {
     const { action, volume, isRoutine } = need;
     const replica = replicaOf(volume);
     const request = { action, name: volume.name, replica, isRoutine };
@@ -102,12 +102,12 @@ export class SnapshotSpace {
    * Reserves the space for a volume that moves into a pool of this host.
    * @throws what `reserve` throws
    */
-  reserveForMove(ctx: Ctx, name: string, replica: ReplicaKey, bytes: ClaimedBytes): Promise<Room> {
+  reserveForMove(ctx: Ctx, name: string, replica: ReplicaKey, bytes: ClaimedBytes): Promise<ReservedSpace> {
     const demand = { ...bytes, newBytes: bytes.sharedBytes + bytes.copyBytes };
     return this.#reserve(ctx, { action: 'move', name, replica }, () => Promise.resolve(demand));
   }
 
-  async #reserve(ctx: Ctx, need: Request, measure: () => Promise<Demand>): Promise<Room> {
+  async #reserve(ctx: Ctx, need: Request, measure: () => Promise<Demand>): Promise<ReservedSpace> {
     const { balloons, pools } = this.#deps;
     const { replica } = need;
     const pool = pools.of(replica.pool);
@@ -168,7 +168,7 @@ export class SnapshotSpace {
     if (sharedBytes === 0) return;
     await balloons.adjust(ctx, replica.pool);
     const disk = await pool.disk();
-    if (disk.freeBytes < leastFreeBytes(disk))
+    if (disk.freeBytes < minFreeBytes(disk))
       throw await this.#refusal(need, { sharedBytes, copyBytes: 0 }, shortfallOf(disk));
   }
 
@@ -200,7 +200,7 @@ function forNewData(
 }
 
 /** What the pool needs for its own metadata when it shares blocks and unshares them again. */
-function leastFreeBytes(disk: PoolDisk): number {
+function minFreeBytes(disk: PoolDisk): number {
   return reserveOf(disk) / 2;
 }
 
@@ -210,7 +210,7 @@ function neededBytes({ isRoutine }: Request, disk: PoolDisk, newBytes: number): 
   if (isRoutine === true) return clearOfReserve + 2 * newBytes;
   // Without new claims, half of the reserve is enough. So a volume that has filled its pool can still be
   // rolled back.
-  return newBytes === 0 ? leastFreeBytes(disk) : clearOfReserve + newBytes;
+  return newBytes === 0 ? minFreeBytes(disk) : clearOfReserve + newBytes;
 }
 
 const ACTIONS = {

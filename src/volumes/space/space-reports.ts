@@ -10,7 +10,7 @@ import { isShortOfSpace } from '../../dataplane/pools/pool-space.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode, activeReplica } from '../records/volume.js';
-import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
+import { fullReasonOf, type Use, type VolumeUse } from './volume-use.js';
 
 export interface SpaceReportsDeps {
   readonly node: string;
@@ -138,5 +138,5 @@ function isSimilar(bytes: number, knownBytes: number, share = MIN_CHANGE): boole
 
 function reportOf({ epoch }: VolumeRecord, use: Use): SpaceReport {
   const { used, data, free, files } = use;
-  return { epoch, used, ...(data !== undefined && { data }), free, files, full: fullnessOf(use) };
+  return { epoch, used, ...(data !== undefined && { data }), free, files, full: fullReasonOf(use) };
 }

@@ -233,7 +233,7 @@ function remedyForStall(use: Use): string {
 }
 
 /** Returns what the volume has run out of, or null. */
-export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use): SpaceReport['full'] {
+export function fullReasonOf({ sizeBytes, free, balloon, files, isPoolFull }: Use): SpaceReport['full'] {
   const isFull = free < Math.min(FULL_BYTES, sizeBytes / 100);
   if (isFull && isPoolFull) return 'pool';
   if (isFull && balloon <= FULL_BYTES) return 'space';

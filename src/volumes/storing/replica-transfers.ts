@@ -5,11 +5,11 @@ import type { Ctx } from '../../context.js';
 import type { Replica } from '../../dataplane/pools/replica.js';
 import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
-import type { Destination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
+import type { TransferDestination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../cluster/link/link.js';
-import type { Room, SnapshotSpace } from '../space/snapshot-space.js';
+import type { ReservedSpace, SnapshotSpace } from '../space/snapshot-space.js';
 
 export interface PullDeps {
   readonly link: Pick<LinkCalls, 'request' | 'tunnel'>;
@@ -121,12 +121,17 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
   });
 }
 
-async function reserve(ctx: Ctx, deps: PullDeps, transfer: ReplicaTransfer, offer: Offer): Promise<Room> {
+async function reserve(
+  ctx: Ctx,
+  deps: PullDeps,
+  transfer: ReplicaTransfer,
+  offer: Offer,
+): Promise<ReservedSpace> {
   const replica = destinationOf(transfer);
   const claimed = await deps.pools.of(replica.pool).transfers.spaceFor(replica, offer);
   return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);
 }
 
-function destinationOf({ source: { volumeId, isThick }, pool }: ReplicaTransfer): Destination {
+function destinationOf({ source: { volumeId, isThick }, pool }: ReplicaTransfer): TransferDestination {
   return { pool, volumeId, isThick };
 }

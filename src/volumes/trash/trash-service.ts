@@ -38,7 +38,7 @@ const COMMAND_MS = 50_000;
 const POLL_MS = 25;
 
 /** The answer to a restore. */
-export interface RestoredVolume {
+export interface TrashRestoreResult {
   /** The name that the volume has now. */
   readonly name: string;
   readonly restored: DeletedVolumeView;
@@ -70,7 +70,7 @@ export class TrashService {
    * Restores a deleted volume; of several with one name, the most recently deleted.
    * @throws `not_found`; `conflict` if the name is taken; `unavailable` if the host with the data is
    */
-  async restore(caller: Ctx, nameOrId: string, newName?: string): Promise<RestoredVolume> {
+  async restore(caller: Ctx, nameOrId: string, newName?: string): Promise<TrashRestoreResult> {
     const { records, work } = this.#deps;
     const ctx = withDeadline(caller, COMMAND_MS);
     if (newName !== undefined) parseVolumeName(newName);

@@ -11,7 +11,7 @@ import type { MountOrigin } from '../using/mount-counts.js';
  * - uncertain: there are counts, but they may not match.
  * - unknown: there is no count, and containers may use the volume.
  */
-export type Users = 'counted' | 'uncertain' | 'unknown';
+export type CountState = 'counted' | 'uncertain' | 'unknown';
 
 /**
  * How long a device must be idle before the count of a mount without a container is removed. The engine copies an image's files
@@ -24,7 +24,7 @@ const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xf
 const INSPECT_MS = 5000;
 
 /** Brings the counts in line with the attachment and with the engine's containers. The caller holds the volume's lock. */
-export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<Users> {
+export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, node } = deps;
   const { name } = volume;
   if (counts.total(volume.id) > 0) {
@@ -43,7 +43,7 @@ export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
 }
 
 /** Compares the mount counts with the engine's containers. Removes counts that have no container, and adds missing counts. */
-async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<Users> {
+async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, engine, node, work } = deps;
   const isCounted = counts.total(volume.id) > 0;
   if (!isCounted && records.usedBy(volume) !== node) return 'counted';

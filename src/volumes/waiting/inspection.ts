@@ -16,7 +16,7 @@ export interface InspectionResult {
 }
 
 /** What the caller wants to know. */
-export interface Interest {
+export interface InspectionFilter {
   readonly hasOwnVolume: (container: StoppedContainer) => boolean;
   /** IDs of the containers with a note. Their volumes may be gone, and the containers that they wait for may run by now. */
   readonly noted: ReadonlySet<string>;
@@ -39,7 +39,7 @@ export class Inspection {
    * Inspects the stopped containers that are of interest, and those that they need.
    * @throws `unavailable` if the engine does not answer
    */
-  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: Interest): Promise<InspectionResult> {
+  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: InspectionFilter): Promise<InspectionResult> {
     const listed = await this.#engine.stoppedContainers(ctx);
     const ids = listed.map(({ id }) => id);
     const containers = new Map<string, ContainerState>();

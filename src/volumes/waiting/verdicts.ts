@@ -51,7 +51,7 @@ export function containerVerdictOf(container: ContainerState, evidence: Evidence
 }
 
 /** Returns the names of the container's volumes that belong to this plugin or did so. While the records are incomplete, that may be all. */
-export function ownVolumeNames(
+export function pluginVolumeNames(
   { id, volumes: names }: StoppedContainer,
   { records, volumes, failedStarts }: Evidence,
 ): string[] {
@@ -67,7 +67,7 @@ function judge(
 ): ContainerVerdict | null {
   const { id, failure } = container;
   if (!isDown(container, evidence) || dependants.includes(id)) return null;
-  const names = ownVolumeNames(container, evidence);
+  const names = pluginVolumeNames(container, evidence);
   const needed = container.dependencies.map((key) => evidence.containers.get(key));
   const ofDependencies = needed.flatMap((other) => {
     const verdict = other && judge(other, evidence, [...dependants, id]);

@@ -22,7 +22,7 @@ import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type InspectionResult, Inspection } from './inspection.js';
-import { type Evidence, ownVolumeNames, type ContainerVerdict, containerVerdictOf } from './verdicts.js';
+import { type Evidence, pluginVolumeNames, type ContainerVerdict, containerVerdictOf } from './verdicts.js';
 
 interface Deps extends Pick<
   VolumeDeps,
@@ -159,7 +159,7 @@ export class WaitingContainers {
     await this.#failedStarts.load(ctx);
     const known = this.#evidence();
     this.#inspected = await this.#inspection.run(ctx, {
-      hasOwnVolume: (container) => ownVolumeNames(container, known).length > 0,
+      hasOwnVolume: (container) => pluginVolumeNames(container, known).length > 0,
       noted: new Set(this.#failedStarts.notes.keys()),
       starting: this.#starts.running,
     });

@@ -6,7 +6,7 @@ import { AppError } from '../../../errors.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import { cephConfig } from './client/ceph.js';
 import type { Job, Jobs } from '../../jobs/jobs.js';
-import { followReceiver, type Receiving } from '../file/transfer-jobs.js';
+import { followReceiver, type FileReceiveRequest } from '../file/transfer-jobs.js';
 import { loopFile, type PrivateCopy } from '../snapshots.js';
 import type { RbdPool } from './rbd-pool.js';
 
@@ -30,7 +30,7 @@ interface Export {
   readonly words: readonly string[];
 }
 
-export interface Sending extends Pick<Export, 'image' | 'snapshot'> {
+export interface ImageSendRequest extends Pick<Export, 'image' | 'snapshot'> {
   readonly volumeId: string;
   readonly sizeBytes: number;
   readonly isFinal: boolean;
@@ -56,7 +56,10 @@ export class ImageExports {
   }
 
   /** Starts a sender (plugin/roles/transfer.h), and returns its connection. The sender ends when the connection closes, or when the pool's context aborts. */
-  async send(pool: RbdPool, { image, isFinal, sizeBytes, snapshot, volumeId }: Sending): Promise<Socket> {
+  async send(
+    pool: RbdPool,
+    { image, isFinal, sizeBytes, snapshot, volumeId }: ImageSendRequest,
+  ): Promise<Socket> {
     const words = ['stream', DIRECTORY, 'send', isFinal ? 'final' : 'live', String(sizeBytes)];
     const request = { name: `rbd-send-${volumeId}`, image, snapshot, isWritable: false, words };
     const { socket, ended } = await this.#start(pool.ctx, pool, request);
@@ -81,7 +84,7 @@ export class ImageExports {
   async receive(
     pool: RbdPool,
     image: string,
-    request: Pick<Receiving, 'sizeBytes' | 'sender' | 'progress'>,
+    request: Pick<FileReceiveRequest, 'sizeBytes' | 'sender' | 'progress'>,
   ): Promise<number> {
     const words = ['stream', DIRECTORY, 'receive', 'thin', String(request.sizeBytes), NO_RESERVE];
     const name = `rbd-${image.replaceAll('.', '-')}`;

@@ -22,7 +22,7 @@ const IMAGE = /^openebs-([^.]+)(?:\.(moved|incoming|draft)|\.(deleted)-(\d+)|\.(
 export type ImageKind = 'live' | 'deleted' | 'moved' | 'incoming' | 'draft' | 'private';
 
 /** An image that belongs to a volume. */
-export interface VolumeImage {
+export interface RbdVolumeImage {
   readonly name: string;
   readonly volumeId: string;
   readonly kind: ImageKind;
@@ -37,7 +37,7 @@ export function imageOf(volumeId: string, kind: ImageKind = 'live', detail = '')
 }
 
 /** Returns null for an image that is not the plugin's. */
-export function parseImageName(name: string): VolumeImage | null {
+export function parseImageName(name: string): RbdVolumeImage | null {
   const [, volumeId = '', plain, deleted, time, copy, tag] = IMAGE.exec(name) ?? [];
   if (!VOLUME_ID.test(volumeId)) return null;
   const kind = (plain ?? deleted ?? copy ?? 'live') as ImageKind;

@@ -13,9 +13,9 @@ import {
   imageSpec,
   poolArguments,
 } from './client/ceph.js';
-import { FLAGS_QUERY, flagsOf, fullnessOf } from './client/full.js';
+import { FLAGS_QUERY, flagsOf, fullPoolCauseOf } from './client/full.js';
 import { LostDataError } from '../pool.js';
-import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } from './names.js';
+import { parseImageName, parseSnapshot, type RbdSnapshot, type RbdVolumeImage } from './names.js';
 
 /**
  * Overrides the defaults of the Ceph cluster. Exclusive writing needs the lock, clones need layering, and a
@@ -46,7 +46,7 @@ const stateShape = z.object({
 });
 
 /** What the plugin keeps in the metadata of an image. */
-export interface ImageState extends z.infer<typeof stateShape> {
+export interface RbdImageState extends z.infer<typeof stateShape> {
   /** True while the data is partly old and partly new. Only `setRollingBack` changes this. */
   readonly isRollingBack?: boolean;
 }
@@ -124,7 +124,7 @@ export class RbdPool {
    * Lists the images of all volumes, or of one.
    * @throws LostDataError if Ceph lacks the pool or the namespace
    */
-  async images(volumeId?: string): Promise<VolumeImage[]> {
+  async images(volumeId?: string): Promise<RbdVolumeImage[]> {
     const names = await unlessAbsent(this.#read(z.array(z.string()), ['ls', ...poolArguments(this.record)]));
     if (names === null)
       throw new LostDataError(
@@ -158,7 +158,7 @@ export class RbdPool {
     return { dataBytes: Math.min(sizeBytes, withSnapshotsBytes), withSnapshotsBytes };
   }
 
-  async stateOf(image: string): Promise<ImageState> {
+  async stateOf(image: string): Promise<RbdImageState> {
     const metadata = await this.#metadataOf(image);
     const { data } = stateShape.safeParse(parseJson(metadata[STATE_KEY] ?? '{}'));
     if (data !== undefined) return { ...data, isRollingBack: ROLLBACK_KEY in metadata };
@@ -166,7 +166,7 @@ export class RbdPool {
     throw new AppError('conflict', `the metadata ${STATE_KEY} of the volume's image is damaged: ${remedy}`);
   }
 
-  async setState(image: string, state: ImageState): Promise<void> {
+  async setState(image: string, state: RbdImageState): Promise<void> {
     await this.#write([
       'image-meta',
       'set',
@@ -349,7 +349,7 @@ export class RbdPool {
 
   async #explainIfFull(ctx: Ctx): Promise<string | null> {
     const flags = flagsOf(this.record, await this.#ceph.ask(ctx, this.record, FLAGS_QUERY));
-    const fullness = fullnessOf(this.record, flags ?? []);
+    const fullness = fullPoolCauseOf(this.record, flags ?? []);
     return fullness && `Ceph pool ${this.name} is full (${fullness.problem}): ${fullness.remedy}`;
   }
 

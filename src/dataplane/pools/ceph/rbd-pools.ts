@@ -6,7 +6,7 @@ import { formatSize } from '../../../lib/size.js';
 import { sleep, unlessAborted } from '../../../lib/sleep.js';
 import { type PoolDisk, reserveOf } from '../pool-space.js';
 import type { Release, Replica } from '../pool.js';
-import type { ImageKind, VolumeImage } from './names.js';
+import type { ImageKind, RbdVolumeImage } from './names.js';
 import { type RbdDeps, RbdPool } from './rbd-pool.js';
 
 /** A list also covers the pools of this host, so Ceph must not delay it for longer than this. */
@@ -27,7 +27,7 @@ const usageShape = z.object({
 });
 
 /** Returns the space of an RBD pool, from the answer to `ceph df detail`. Its namespaces share that space. */
-export function spaceOf(answer: unknown, rbdPool: string): Pick<PoolDisk, 'sizeBytes' | 'freeBytes'> {
+export function rbdPoolSpaceOf(answer: unknown, rbdPool: string): Pick<PoolDisk, 'sizeBytes' | 'freeBytes'> {
   const { data } = usageShape.safeParse(answer);
   const found = data?.pools.find(({ name }) => name === rbdPool)?.stats;
   if (found === undefined || data?.stats.total_bytes === 0)
@@ -67,7 +67,7 @@ export class RbdPools {
   async list<T>(
     name: string,
     kinds: readonly ImageKind[],
-    read: (pool: RbdPool, image: VolumeImage) => Promise<T | null> | T,
+    read: (pool: RbdPool, image: RbdVolumeImage) => Promise<T | null> | T,
   ): Promise<T[]> {
     const pool = this.open(name);
     const found: T[] = [];
@@ -85,7 +85,7 @@ export class RbdPools {
   }
 
   /** Waits only once for a pool that does not answer. After that, it asks in the background until the pool is back. */
-  async #imagesUnlessSilent(pool: RbdPool): Promise<VolumeImage[]> {
+  async #imagesUnlessSilent(pool: RbdPool): Promise<RbdVolumeImage[]> {
     const isAsking = this.#silent.get(pool.name);
     if (isAsking === true) return [];
     const listing = pool.images();
@@ -106,7 +106,7 @@ export class RbdPools {
   async diskOf(name: string): Promise<PoolDisk> {
     const { record } = this.open(name);
     const answer = await this.#deps.ceph.ask(this.#life, record, { prefix: 'df', detail: 'detail' });
-    const space = spaceOf(answer, record.rbdPool);
+    const space = rbdPoolSpaceOf(answer, record.rbdPool);
     return { ...space, id: `ceph ${record.fsid} ${record.rbdPool}`, rootFreeBytes: space.freeBytes };
   }
 

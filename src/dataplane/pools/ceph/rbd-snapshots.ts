@@ -9,7 +9,7 @@ import {
   missingCapture,
   type PrivateCopy,
   type Progress,
-  type Rollback,
+  type ReplicaRollback,
   type Snapshot,
   type SnapshotCost,
   type SnapshotLabel,
@@ -25,7 +25,7 @@ import { findOwn, nextSequence, rollBack } from './rollback.js';
 import { CAPTURE_PREFIX, type Temporaries } from './temporaries.js';
 import { explainMissing, verify } from './verification.js';
 
-export interface SnapshotParts {
+export interface RbdSnapshotParts {
   readonly pools: RbdPools;
   readonly exports: ImageExports;
   readonly temporaries: Temporaries;
@@ -36,7 +36,7 @@ export const SNAPSHOT_COST: SnapshotCost = { isInstant: true, copyBytes: 0, hold
 
 export class RbdSnapshots implements Snapshots {
   readonly rollsBackInPlace = true;
-  readonly #parts: SnapshotParts;
+  readonly #parts: RbdSnapshotParts;
   /** The tags of the captures, by `keyOf`. */
   readonly #captures = new Map<string, string>();
   /** By volume ID. Between hosts, the reservation of the volume serves as the lock. */
@@ -44,7 +44,7 @@ export class RbdSnapshots implements Snapshots {
   /** By volume ID: what the rollbacks that this host has prepared will write. */
   readonly #prepared = new Map<string, { readonly disk: string; readonly bytes: number }>();
 
-  constructor(parts: SnapshotParts) {
+  constructor(parts: RbdSnapshotParts) {
     this.#parts = parts;
   }
 
@@ -166,7 +166,7 @@ export class RbdSnapshots implements Snapshots {
     return Promise.resolve();
   }
 
-  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
+  rollBack(ctx: Ctx, replica: Replica, rollback: ReplicaRollback): Promise<number> {
     return this.#locks.run(replica.volumeId, ctx.signal, () =>
       rollBack(this.#parts.pools.open(replica.pool, ctx), replica, rollback).finally(() =>
         this.#prepared.delete(replica.volumeId),

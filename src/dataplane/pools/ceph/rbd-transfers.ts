@@ -11,7 +11,7 @@ import type { ClaimedBytes } from '../claims.js';
 import type { Snapshot } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
 import {
-  type Destination,
+  type TransferDestination,
   incompleteTransfer,
   occupiedPool,
   type Offer,
@@ -29,7 +29,7 @@ import { type RbdPools, rejectThick } from './rbd-pools.js';
 import { CAPTURE_PREFIX } from './temporaries.js';
 import { verify } from './verification.js';
 
-export interface TransferParts {
+export interface RbdTransferParts {
   readonly pools: RbdPools;
   readonly exports: ImageExports;
 }
@@ -40,11 +40,11 @@ const CHECK_MS = 2000;
 const NEVER = new AbortController().signal;
 
 export class RbdTransfers implements Transfers {
-  readonly #parts: TransferParts;
+  readonly #parts: RbdTransferParts;
   /** By volume ID. */
   readonly #locks = new KeyedMutex();
 
-  constructor(parts: TransferParts) {
+  constructor(parts: RbdTransferParts) {
     this.#parts = parts;
   }
 
@@ -83,7 +83,7 @@ export class RbdTransfers implements Transfers {
     return exports.send(pool, { volumeId, image, snapshot, sizeBytes, isFinal });
   }
 
-  async spaceFor(destination: Destination, { dataBytes, snapshots }: Offer): Promise<ClaimedBytes> {
+  async spaceFor(destination: TransferDestination, { dataBytes, snapshots }: Offer): Promise<ClaimedBytes> {
     rejectThick(destination);
     const pool = this.#parts.pools.open(destination.pool);
     const present = await pool.usageOf(imageOf(destination.volumeId, 'incoming'));
@@ -91,7 +91,7 @@ export class RbdTransfers implements Transfers {
     return { sharedBytes: 0, copyBytes: Math.max(0, wanted - (present?.withSnapshotsBytes ?? 0)) };
   }
 
-  receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
+  receive(ctx: Ctx, destination: TransferDestination, pass: Pass): Promise<Received> {
     const { pools } = this.#parts;
     return this.#locks.run(destination.volumeId, ctx.signal, async () => {
       rejectThick(destination);
@@ -110,7 +110,7 @@ export class RbdTransfers implements Transfers {
         );
       const timer: NodeJS.Timeout = setTimeout(() => void check(), CHECK_MS);
       try {
-        return await new Reception(this.#parts.exports, pool, destination.volumeId, pass).run();
+        return await new IncomingPass(this.#parts.exports, pool, destination.volumeId, pass).run();
       } catch (reason) {
         throw AppError.from(stop.signal.aborted ? stop.signal.reason : reason);
       } finally {
@@ -142,7 +142,7 @@ export class RbdTransfers implements Transfers {
 }
 
 /** One pass, on the host that receives. */
-class Reception {
+class IncomingPass {
   readonly #exports: ImageExports;
   readonly #pool: RbdPool;
   readonly #volumeId: string;

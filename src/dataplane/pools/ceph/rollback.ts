@@ -6,12 +6,12 @@
  * all such names are removed before the image accepts writers again.
  */
 import { failPoint } from '../../../lib/fail-points.js';
-import { type Rollback, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
+import { type ReplicaRollback, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { Replica } from '../pool.js';
 import { requireSnapshot } from './clone.js';
 import { formatSnapshotName, imageOf, type RbdSnapshot } from './names.js';
-import type { ImageState, RbdPool } from './rbd-pool.js';
-import { findImage } from './verification.js';
+import type { RbdImageState, RbdPool } from './rbd-pool.js';
+import { findRbdImage } from './verification.js';
 
 /** Appended to the name of the source snapshot, followed by the ID of the operation. */
 const TAG = ',rollback=';
@@ -32,10 +32,10 @@ export function nextSequence(snapshots: readonly RbdSnapshot[]): number {
 }
 
 /** Implements `Snapshots.rollBack`. It accepts data that `verify` refuses, because a rollback is the remedy for that. */
-export async function rollBack(pool: RbdPool, replica: Replica, rollback: Rollback): Promise<number> {
+export async function rollBack(pool: RbdPool, replica: Replica, rollback: ReplicaRollback): Promise<number> {
   const { confirm, kept, name } = rollback;
   const image = imageOf(replica.volumeId);
-  const { sizeBytes, state } = await findImage(pool, replica);
+  const { sizeBytes, state } = await findRbdImage(pool, replica);
   const snapshots = await pool.snapshots(image);
   const begun = findOwn(snapshots, kept);
   const replaces = begun?.replaces ?? Math.max(state.generation, replica.generation);
@@ -72,8 +72,8 @@ async function keep(
 async function begin(
   pool: RbdPool,
   image: string,
-  { confirm, kept, name }: Rollback,
-  before: ImageState,
+  { confirm, kept, name }: ReplicaRollback,
+  before: RbdImageState,
 ): Promise<string> {
   const { rbdName } = requireSnapshot(await pool.snapshots(image), name);
   const tagged = `${withoutTag(rbdName)}${TAG}${encodeURIComponent(kept.operation)}`;

@@ -6,17 +6,17 @@ import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import { LostDataError, type ReplicaKey, type TrashedReplica } from '../pool.js';
-import { imageOf, type VolumeImage } from './names.js';
+import { imageOf, type RbdVolumeImage } from './names.js';
 import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';
 
-const MOST_KNOWN = 10_000;
+const MAX_KNOWN = 10_000;
 
 /** Implements the methods of `Pool` for the trash. */
 export class RbdTrash {
   readonly #pools: RbdPools;
   /** By location. An image does not change in the trash, so the regular list needs only one call for each pool. */
-  readonly #known = new RecentMap<string, TrashedReplica>(MOST_KNOWN);
+  readonly #known = new RecentMap<string, TrashedReplica>(MAX_KNOWN);
 
   constructor(pools: RbdPools) {
     this.#pools = pools;
@@ -82,7 +82,7 @@ export class RbdTrash {
   }
 
   /** `rbd` still lists an image whose removal was interrupted, but cannot open it. */
-  async #read(pool: RbdPool, image: VolumeImage): Promise<TrashedReplica> {
+  async #read(pool: RbdPool, image: RbdVolumeImage): Promise<TrashedReplica> {
     const readLabel = unlessAbsent(pool.stateOf(image.name)).catch((reason: unknown) => {
       if (hasCode(reason, 'conflict')) return null;
       throw reason;
@@ -103,10 +103,10 @@ export class RbdTrash {
 }
 
 /** Returns the images that are in the trash, the oldest first. */
-export function deletedAmong(images: readonly VolumeImage[]): VolumeImage[] {
+export function deletedAmong(images: readonly RbdVolumeImage[]): RbdVolumeImage[] {
   return images.filter(({ kind }) => kind === 'deleted').sort((one, other) => timeOf(one) - timeOf(other));
 }
 
-function timeOf({ detail }: VolumeImage): number {
+function timeOf({ detail }: RbdVolumeImage): number {
   return Number(detail);
 }

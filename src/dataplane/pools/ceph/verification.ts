@@ -4,19 +4,19 @@ import { formatSize } from '../../../lib/size.js';
 import { movedAway } from '../move-marks.js';
 import { FORGET, LostDataError, type Replica, type ReplicaKey } from '../pool.js';
 import { imageOf } from './names.js';
-import { type ImageState, type RbdPool, unlessAbsent } from './rbd-pool.js';
+import { type RbdImageState, type RbdPool, unlessAbsent } from './rbd-pool.js';
 
 /** The image of a replica as Ceph has it now. */
 export interface FoundImage {
   readonly sizeBytes: number;
-  readonly state: ImageState;
+  readonly state: RbdImageState;
 }
 
 /**
  * Reads the image of a replica, whatever its size and generation.
  * @throws what `Pool.verify` throws for missing data
  */
-export async function findImage(pool: RbdPool, replica: ReplicaKey): Promise<FoundImage> {
+export async function findRbdImage(pool: RbdPool, replica: ReplicaKey): Promise<FoundImage> {
   const image = imageOf(replica.volumeId);
   const [sizeBytes, state] = await Promise.all([pool.sizeOf(image), unlessAbsent(pool.stateOf(image))]);
   if (sizeBytes === null || state === null) throw await explainMissing(pool, replica);
@@ -25,7 +25,7 @@ export async function findImage(pool: RbdPool, replica: ReplicaKey): Promise<Fou
 
 /** Implements `Pool.verify`. */
 export async function verify(pool: RbdPool, replica: Replica): Promise<FoundImage> {
-  const found = await findImage(pool, replica);
+  const found = await findRbdImage(pool, replica);
   const problem = describeMismatch(found, replica);
   if (problem === null) return found;
   throw new AppError('conflict', `the volume's image ${pool.spec(imageOf(replica.volumeId))} ${problem}`);

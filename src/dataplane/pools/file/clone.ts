@@ -40,7 +40,7 @@ export async function clone(ctx: Ctx, parts: CloneParts, replica: Replica, from:
 
 async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
   const { paths, staging } = parts;
-  const { pool, sizeBytes: leastBytes } = replica;
+  const { pool, sizeBytes: minBytes } = replica;
   const { check, progress } = from;
   const source = await findSource(paths, replica, from);
   await checkPool(paths, pool);
@@ -48,7 +48,7 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
   await using stagingDirectory = await staging.open(replica);
   const { directory } = stagingDirectory;
   const mode = replica.isThick ? 'thick' : 'share';
-  const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
+  const copy = await copyFile(ctx, paths, { pool, source, directory, mode, minBytes, progress });
   await copy.synced(ctx);
   const file = path.join(directory, BACKING_FILE);
   await check?.(await readFromPool(pool, () => headOf(file)));

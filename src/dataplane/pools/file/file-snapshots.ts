@@ -13,7 +13,7 @@ import {
   missingCapture,
   type PrivateCopy,
   type Progress,
-  type Rollback,
+  type ReplicaRollback,
   type Snapshot,
   type SnapshotCost,
   type SnapshotLabel,
@@ -57,13 +57,13 @@ interface Capture extends Staged {
 }
 
 /** The duration of a capture of an empty file. */
-const LEAST_HOLD_MS = 20;
+const MIN_HOLD_MS = 20;
 /** Measured: 20 on a busy host, 100 on an idle one. */
 const SHARED_EXTENTS_PER_MS = 40;
 /** The speed to assume until a copy in the pool has been measured: 200 MB/s. */
 const COPIED_BYTES_PER_MS = 200_000;
 /** A smaller copy says little about the speed of its disk. */
-const LEAST_MEASURED_BYTES = 64 * 2 ** 20;
+const MIN_MEASURED_BYTES = 64 * 2 ** 20;
 
 export class FileSnapshots implements Snapshots {
   readonly rollsBackInPlace = false;
@@ -102,20 +102,20 @@ export class FileSnapshots implements Snapshots {
     const canShare = await this.sharesBlocks(pool);
     const { dataBytes, extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
     if (!canShare) return this.#costOfCopy(pool, dataBytes);
-    const holdMs = LEAST_HOLD_MS + Math.round(extents / SHARED_EXTENTS_PER_MS);
+    const holdMs = MIN_HOLD_MS + Math.round(extents / SHARED_EXTENTS_PER_MS);
     return { isInstant: !isThick, copyBytes: isThick ? dataBytes : 0, holdMs };
   }
 
   async estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost> {
     const canShare = await this.sharesBlocks(pool);
     return canShare
-      ? { isInstant: true, copyBytes: 0, holdMs: LEAST_HOLD_MS }
+      ? { isInstant: true, copyBytes: 0, holdMs: MIN_HOLD_MS }
       : this.#costOfCopy(pool, dataBytes);
   }
 
   #costOfCopy(pool: string, copyBytes: number): SnapshotCost {
     const speed = this.#speeds.get(pool) ?? COPIED_BYTES_PER_MS;
-    return { isInstant: false, copyBytes, holdMs: LEAST_HOLD_MS + Math.round(copyBytes / speed) };
+    return { isInstant: false, copyBytes, holdMs: MIN_HOLD_MS + Math.round(copyBytes / speed) };
   }
 
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
@@ -142,7 +142,7 @@ export class FileSnapshots implements Snapshots {
       report(doneBytes, totalBytes);
     };
     const copy = await copyFile(ctx, paths, { pool, source, directory, mode: 'share', progress });
-    if (copiedBytes >= LEAST_MEASURED_BYTES)
+    if (copiedBytes >= MIN_MEASURED_BYTES)
       this.#speeds.set(pool, copiedBytes / (performance.now() - startedAt));
     return copy;
   }
@@ -232,7 +232,7 @@ export class FileSnapshots implements Snapshots {
     return this.#parts.prepared.discard(volumeId);
   }
 
-  async rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
+  async rollBack(ctx: Ctx, replica: Replica, rollback: ReplicaRollback): Promise<number> {
     const { volumeId } = replica;
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);

@@ -16,7 +16,7 @@ import type { ClaimedBytes } from '../claims.js';
 import type { Snapshot } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
 import {
-  type Destination,
+  type TransferDestination,
   occupiedPool,
   type Offer,
   outdatedOffer,
@@ -42,7 +42,7 @@ import { findInTrash } from './trash.js';
 import { verify } from './verification.js';
 import type { StagingArea } from './staging.js';
 
-export interface TransferParts {
+export interface FileTransferParts {
   readonly paths: PoolPaths;
   readonly mounter: SnapshotMounter;
   readonly staging: StagingArea;
@@ -53,11 +53,11 @@ export interface TransferParts {
 const NEVER = new AbortController().signal;
 
 export class FileTransfers implements Transfers {
-  readonly #parts: TransferParts;
+  readonly #parts: FileTransferParts;
   /** By pool and volume. */
   readonly #locks = new KeyedMutex();
 
-  constructor(parts: TransferParts) {
+  constructor(parts: FileTransferParts) {
     this.#parts = parts;
   }
 
@@ -91,7 +91,7 @@ export class FileTransfers implements Transfers {
     return sendFile(ctx, paths, { pool: replica.pool, file, sizeBytes, isFinal });
   }
 
-  async spaceFor(destination: Destination, offer: Offer): Promise<ClaimedBytes> {
+  async spaceFor(destination: TransferDestination, offer: Offer): Promise<ClaimedBytes> {
     const { pool, isThick } = destination;
     const files = new IncomingFiles(this.#parts.paths, destination);
     const sharesBlocks = await sharesBlocksIn(this.#parts, destination);
@@ -109,10 +109,10 @@ export class FileTransfers implements Transfers {
     };
   }
 
-  receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
+  receive(ctx: Ctx, destination: TransferDestination, pass: Pass): Promise<Received> {
     return this.#withLock(destination, ctx.signal, async () => {
       await rejectPoolInMemory(this.#parts.paths, destination.pool);
-      return new Reception(ctx, this.#parts, destination, pass).run();
+      return new IncomingPass(ctx, this.#parts, destination, pass).run();
     });
   }
 
@@ -138,10 +138,10 @@ export class FileTransfers implements Transfers {
 }
 
 /** One pass, on the host that receives. */
-class Reception {
+class IncomingPass {
   readonly #ctx: Ctx;
-  readonly #parts: TransferParts;
-  readonly #destination: Destination;
+  readonly #parts: FileTransferParts;
+  readonly #destination: TransferDestination;
   readonly #pass: Pass;
   readonly #files: IncomingFiles;
   readonly #totalBytes: number;
@@ -150,7 +150,7 @@ class Reception {
   /** The directory of the latest snapshot that is complete. */
   #previous: string | undefined;
 
-  constructor(ctx: Ctx, parts: TransferParts, destination: Destination, pass: Pass) {
+  constructor(ctx: Ctx, parts: FileTransferParts, destination: TransferDestination, pass: Pass) {
     this.#ctx = ctx;
     this.#parts = parts;
     this.#destination = destination;
@@ -264,7 +264,10 @@ interface Place {
 }
 
 /** True if the files of this replica share their blocks in its pool. */
-async function sharesBlocksIn({ paths, mounter }: TransferParts, destination: Destination): Promise<boolean> {
+async function sharesBlocksIn(
+  { paths, mounter }: FileTransferParts,
+  destination: TransferDestination,
+): Promise<boolean> {
   const { pool, isThick } = destination;
   await requireDirectory(paths, pool);
   return !isThick && (await onPool(pool, () => mounter.canShareBlocks(paths.view(paths.pool(pool)))));

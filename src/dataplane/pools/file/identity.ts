@@ -261,7 +261,8 @@ export async function hasLostFile(
  * copy has those writes, and is not marked.
  */
 export async function markIfOlder(paths: PoolPaths, replica: ReplicaKey, last: LastUse): Promise<void> {
-  const isCurrent = (found: BigIntStats) => isAsLeft(found, last) || hasChangedLater(found, last);
+  const isCurrent = (found: BigIntStats) =>
+    hasRecordedChangeTime(found, last) || hasChangedLater(found, last);
   if (isCurrent(await statBacking(paths, replica))) return;
   await probePool(paths, replica.pool);
   const file = paths.view(backingFile(paths, replica));
@@ -271,7 +272,7 @@ export async function markIfOlder(paths: PoolPaths, replica: ReplicaKey, last: L
 
 /** Whether the backing file is the file of this use, or a complete copy of it. False if the time of the last change is unknown. */
 export async function hasLastWrite(paths: HostPaths, replica: ReplicaKey, last: LastUse): Promise<boolean> {
-  return isAsLeft(await statBacking(paths, replica), last);
+  return hasRecordedChangeTime(await statBacking(paths, replica), last);
 }
 
 function statBacking(paths: HostPaths, replica: ReplicaKey): Promise<BigIntStats> {
@@ -283,7 +284,7 @@ function statBacking(paths: HostPaths, replica: ReplicaKey): Promise<BigIntStats
  * has preserved the original's time, which is then earlier than the copy's birth time. Otherwise it is the
  * time of copying, and even for an old backup that can equal the last write to a busy volume.
  */
-function isAsLeft(found: BigIntStats, last: LastUse): boolean {
+function hasRecordedChangeTime(found: BigIntStats, last: LastUse): boolean {
   const hasKeptTime = found.birthtimeNs === 0n || found.birthtimeNs > found.mtimeNs;
   return changedAtOf(found) === last.changedAt && (hasKeptTime || isSameFile(found, last));
 }

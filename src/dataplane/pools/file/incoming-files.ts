@@ -25,7 +25,7 @@ import {
   description,
   DESCRIPTION_FILE,
   forgetDescriptions,
-  readDescription,
+  readSnapshotDescription,
 } from './snapshot-descriptions.js';
 import { eraseSnapshots, moveAside } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
@@ -87,7 +87,7 @@ export class IncomingFiles {
    * another complete snapshot.
    */
   async stateOf(wanted: Snapshot): Promise<'complete' | 'incomplete' | 'other'> {
-    const found = await this.#read(() => readDescription(this.directoryOf(wanted.name)));
+    const found = await this.#read(() => readSnapshotDescription(this.directoryOf(wanted.name)));
     forgetDescriptions(this.#snapshots, new Set());
     if (found === undefined) return 'incomplete';
     const facts = ['operation', 'createdAt', 'sequence', 'sizeBytes'] as const;

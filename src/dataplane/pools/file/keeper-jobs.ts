@@ -23,7 +23,7 @@ export interface CopyRequest {
   /** share: share the blocks if the pool can. copy: never share. thick: also allocate the holes. */
   readonly mode: 'share' | 'copy' | 'thick';
   /** The new file has at least this size. */
-  readonly leastBytes?: number;
+  readonly minBytes?: number;
   readonly progress?: Progress;
 }
 
@@ -43,9 +43,9 @@ const { EDQUOT, EFBIG, ELOOP, ENODATA, ENOSPC } = constants.errno;
  * @throws `no_space` before the copy takes the reserve of the pool; `unavailable` without the keeper, or if the disk fails
  */
 export async function copyFile(ctx: Ctx, paths: PoolPaths, request: CopyRequest): Promise<Copy> {
-  const { pool, source, directory, mode, leastBytes = 0 } = request;
+  const { pool, source, directory, mode, minBytes = 0 } = request;
   const reserveBytes = reserveOf(await requireDirectory(paths, pool));
-  const command = `duplicate ${mode} ${String(leastBytes)} ${String(reserveBytes)}`;
+  const command = `duplicate ${mode} ${String(minBytes)} ${String(reserveBytes)}`;
   const socket = await paths.letKeeperWork?.(command, directory, source);
   if (socket === undefined) throw noKeeper();
   const { taken, synced } = followReports(socket, request, reserveBytes);
@@ -88,14 +88,14 @@ function followReports(socket: Socket, { pool, progress }: CopyRequest, reserveB
 }
 
 /** A job of the keeper in a pool, with its connection. */
-export interface Job {
+export interface KeeperJob {
   readonly paths: PoolPaths;
   readonly pool: string;
   readonly socket: Socket;
 }
 
 /** Waits for a step of a copy without a time limit, but fails if the disk stops answering. */
-export async function whileDiskAnswers<T>({ signal }: Ctx, job: Job, step: Promise<T>): Promise<T> {
+export async function whileDiskAnswers<T>({ signal }: Ctx, job: KeeperJob, step: Promise<T>): Promise<T> {
   const { paths, pool, socket } = job;
   const stopped = Promise.withResolvers<never>();
   const cancel = () => {

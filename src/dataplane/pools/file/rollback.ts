@@ -16,7 +16,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath } from '../../../lib/files.js';
 import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { Rollback, Snapshot } from '../snapshots.js';
+import type { ReplicaRollback, Snapshot } from '../snapshots.js';
 import { LostDataError, type Replica, type ReplicaKey } from '../pool.js';
 import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, removeSecondName } from './identity.js';
@@ -55,7 +55,7 @@ export async function rollBack(
   ctx: Ctx,
   parts: RollbackParts,
   replica: Replica,
-  rollback: Rollback,
+  rollback: ReplicaRollback,
 ): Promise<number> {
   const { paths } = parts;
   await requirePoolOf(paths, replica);
@@ -102,7 +102,7 @@ export async function exchangeClaim(
 ): Promise<number | null> {
   const { paths, mounter, staging } = parts;
   const { pool } = replica;
-  const { source } = await readOrder(paths, replica, name);
+  const { source } = await readNextDataSource(paths, replica, name);
   // Leftovers of a crash take space, and may contain hard links to both files.
   await dropPendingRollbacks(paths, replica);
   await staging.sweep(pool);
@@ -140,20 +140,20 @@ export async function wipe(ctx: Ctx, { paths, mounter }: RollbackParts, replica:
   await writeToPool(paths, replica.pool, free, 'sync');
 }
 
-interface Switch extends Rollback {
+interface Switch extends ReplicaRollback {
   /** The generation of the data that is replaced. */
   readonly generation: number;
 }
 
 /** The source and the size from which the new data of a rollback must be built. */
-interface Order {
+interface NextDataSource {
   readonly source: string;
-  readonly leastBytes: number;
+  readonly minBytes: number;
   readonly recipe: string;
 }
 
 /** Accepts live data that is overwritten, outdated or too small: a rollback is the remedy for that, and it keeps the data. */
-async function readOrder(paths: PoolPaths, replica: Replica, name: string): Promise<Order> {
+async function readNextDataSource(paths: PoolPaths, replica: Replica, name: string): Promise<NextDataSource> {
   await requirePoolOf(paths, replica);
   const { file, snapshot } = await findData(paths, replica, name);
   const presentBytes = await readBackingSize(paths, replica);
@@ -161,8 +161,8 @@ async function readOrder(paths: PoolPaths, replica: Replica, name: string): Prom
     await checkBacking(paths, replica).catch((reason: unknown) => {
       throw new LostDataError(AppError.from(reason).message);
     });
-  const leastBytes = Math.max(presentBytes ?? 0, replica.sizeBytes);
-  return { source: file, leastBytes, recipe: JSON.stringify([snapshot, leastBytes, replica.isThick]) };
+  const minBytes = Math.max(presentBytes ?? 0, replica.sizeBytes);
+  return { source: file, minBytes, recipe: JSON.stringify([snapshot, minBytes, replica.isThick]) };
 }
 
 /** Builds the new data of a rollback beside the live data. */
@@ -170,13 +170,13 @@ export async function buildNextData(
   ctx: Ctx,
   { paths, staging }: RollbackParts,
   replica: Replica,
-  { name, progress }: Omit<Rollback, 'kept'>,
+  { name, progress }: Omit<ReplicaRollback, 'kept'>,
 ): Promise<NextData> {
   const { pool } = replica;
-  const { source, leastBytes, recipe } = await readOrder(paths, replica, name);
+  const { source, minBytes, recipe } = await readNextDataSource(paths, replica, name);
   const mode = replica.isThick ? 'thick' : 'share';
   return staging.build(replica, async (directory) => {
-    const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
+    const copy = await copyFile(ctx, paths, { pool, source, directory, mode, minBytes, progress });
     await copy.synced(ctx);
     const nameNext = () => rename(path.join(directory, BACKING_FILE), path.join(directory, NEXT_FILE));
     await writeToPool(paths, pool, nameNext);
@@ -195,7 +195,7 @@ async function takeNextData(
   wanted: Switch,
 ): Promise<NextData> {
   const { paths, staging } = parts;
-  const { recipe, source } = await readOrder(paths, replica, wanted.name);
+  const { recipe, source } = await readNextDataSource(paths, replica, wanted.name);
   const prepared = parts.prepared.take(replica.volumeId);
   if (wanted.kept.exchangedWith !== undefined) {
     await prepared?.stagingDirectory[Symbol.asyncDispose]();
@@ -214,7 +214,7 @@ async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, want
   const { pool } = replica;
   const { kept } = wanted;
   // Checks this first, because it explains missing data better than a failed lock does.
-  await readOrder(paths, replica, wanted.name);
+  await readNextDataSource(paths, replica, wanted.name);
   const live = paths.view(backingFile(paths, replica));
   await using lock = await mounter.lockFile(ctx, live);
   await using stagingDirectory = (await takeNextData(ctx, parts, replica, wanted)).stagingDirectory;
@@ -238,7 +238,7 @@ async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, want
   await failPoint('after rollback switch');
 }
 
-interface Keeping {
+interface KeepRequest {
   /** The directory that receives the live data. */
   readonly directory: string;
   /** Identifies the file that is locked. */
@@ -250,7 +250,7 @@ async function keepLiveData(
   ctx: Ctx,
   { paths, mounter }: RollbackParts,
   replica: Replica,
-  { directory, identity }: Keeping,
+  { directory, identity }: KeepRequest,
 ): Promise<boolean> {
   const { pool } = replica;
   const source = paths.view(backingFile(paths, replica));

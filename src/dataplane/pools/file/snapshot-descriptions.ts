@@ -38,7 +38,7 @@ interface Known {
 const known = new Map<string, Map<string, Known>>();
 
 /** Returns the description in the directory of a snapshot; undefined if it is missing or damaged. Reads it only if it has changed. */
-export async function readDescription(directory: string): Promise<Description | undefined> {
+export async function readSnapshotDescription(directory: string): Promise<Description | undefined> {
   const file = path.join(directory, DESCRIPTION_FILE);
   const found = await unlessMissing(lstat(file));
   if (found === null) return undefined;

@@ -26,7 +26,7 @@ import {
   description,
   DESCRIPTION_FILE,
   forgetDescriptions,
-  readDescription,
+  readSnapshotDescription,
 } from './snapshot-descriptions.js';
 import type { StagingArea } from './staging.js';
 
@@ -101,7 +101,7 @@ async function isSameFile(file: string, other: string): Promise<boolean> {
 function readEntryIn(pool: string, directory: string): Promise<SnapshotEntry | null> {
   const name = path.basename(directory);
   return readFromPool(pool, async () => {
-    const found = await readDescription(directory);
+    const found = await readSnapshotDescription(directory);
     if (found === undefined) return describeByData(directory, name);
     const { replacedGeneration, name: givenName = name, ...described } = found;
     const next = path.join(directory, NEXT_FILE);

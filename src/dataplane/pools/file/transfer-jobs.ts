@@ -11,7 +11,7 @@ import { copyError, noKeeper, whileDiskAnswers } from './keeper-jobs.js';
 import type { PoolPaths } from './pool-probe.js';
 import { requireDirectory } from './pool-directory.js';
 
-export interface Sending {
+export interface FileSendRequest {
   readonly pool: string;
   /** A path of the plugin. */
   readonly file: string;
@@ -20,7 +20,7 @@ export interface Sending {
   readonly isFinal: boolean;
 }
 
-export interface Receiving {
+export interface FileReceiveRequest {
   readonly pool: string;
   /**
    * The directory of the file, which has the name of a backing file and need not exist yet. A path of the
@@ -37,7 +37,7 @@ export interface Receiving {
 }
 
 /** Starts a sender, and returns its connection. That closes when the context ends, or when the disk stops answering. */
-export async function sendFile(ctx: Ctx, paths: PoolPaths, request: Sending): Promise<Duplex> {
+export async function sendFile(ctx: Ctx, paths: PoolPaths, request: FileSendRequest): Promise<Duplex> {
   const { pool, file, sizeBytes, isFinal } = request;
   const command = `send ${isFinal ? 'final' : 'live'} ${String(sizeBytes)}`;
   const socket = await paths.letKeeperWork?.(command, path.dirname(file), file);
@@ -54,7 +54,7 @@ export async function sendFile(ctx: Ctx, paths: PoolPaths, request: Sending): Pr
  * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the number of bytes transferred.
  * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper or a disk fails
  */
-export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: Receiving): Promise<number> {
+export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: FileReceiveRequest): Promise<number> {
   const { pool, directory, sizeBytes, isThick } = request;
   const reserveBytes = reserveOf(await requireDirectory(paths, pool));
   const command = `receive ${isThick ? 'thick' : 'thin'} ${String(sizeBytes)} ${String(reserveBytes)}`;
@@ -74,7 +74,7 @@ export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: Receiving
 /** Relays between a sender and the receiver on this socket. Resolves and rejects like `receiveFile`. */
 export async function followReceiver(
   socket: Socket,
-  request: Pick<Receiving, 'pool' | 'sender' | 'progress'>,
+  request: Pick<FileReceiveRequest, 'pool' | 'sender' | 'progress'>,
   reserveBytes: number,
 ): Promise<number> {
   const { pool, sender, progress } = request;

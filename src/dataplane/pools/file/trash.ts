@@ -31,7 +31,7 @@ export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: 
   const directory = paths.view(backingDirectory(paths, replica));
   await inPool(replica.pool, async () => {
     await probePool(paths, replica.pool, 'sync');
-    await standInForLostData(paths, replica);
+    await createPlaceholderIfDataLost(paths, replica);
     if ((await unlessMissing(readdir(directory))) === null) return;
     // The target could write to this directory, so a file that is already there proves nothing.
     await rm(path.join(directory, LABEL_FILE), { recursive: true, force: true });
@@ -46,7 +46,7 @@ export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: 
  * If only snapshots are left of a volume, this creates an empty backing file, so that they stay in the trash
  * as long as other data. The file is too small to be mounted, and a rollback replaces it.
  */
-async function standInForLostData(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
+async function createPlaceholderIfDataLost(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   if ((await unlessMissing(readdir(directory)))?.some(isBackingFile) === true) return;
   if ((await findInTrash(paths, replica)) !== null || (await readSnapshots(paths, replica)).length === 0)

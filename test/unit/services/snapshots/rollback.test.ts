@@ -6,7 +6,7 @@ import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { beginResize } from '../../../../src/operations/resize.js';
 import { PREPARED, type RollbackRequest } from '../../../../src/services/snapshots/rollbacks.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
-import type { Room } from '../../../../src/volumes/space/snapshot-space.js';
+import type { ReservedSpace } from '../../../../src/volumes/space/snapshot-space.js';
 import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -410,7 +410,7 @@ it.each([
     const cluster = await start();
     const { pools, snapshotSpace } = cluster.plugin('one').deps;
     let held = 0;
-    const room = stub<Room>({ release: () => void (held -= 1) });
+    const room = stub<ReservedSpace>({ release: () => void (held -= 1) });
     vi.spyOn(pools.of('default').snapshots, 'exchangeClaim').mockResolvedValue(4096);
     vi.spyOn(snapshotSpace, 'reserve').mockImplementation((_ctx, { source }) => {
       // The first request is that for the copy.

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { Measured } from '../../../../src/dataplane/file-systems/balloon.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import {
-  fullnessOf,
+  fullReasonOf,
   fullText,
   stalledProblemOf,
   VolumeUse,
@@ -59,7 +59,7 @@ async function problem(): Promise<string | null> {
   await use.measure(ctx);
   const found = use.of('db');
   if (!found) throw new Error('it is not measured');
-  const full = fullnessOf(found);
+  const full = fullReasonOf(found);
   return stalledProblemOf(found) ?? (full && fullText(full, { ...found, name: 'db' }, found.files.used));
 }
 
@@ -94,7 +94,7 @@ it('knows at the last unmount that a container has filled the pool since the poo
   poolFree = 0;
   space = { ...space, free: 0, balloon: 800 * MIB };
   const last = await use.measureOne(ctx, readyVolumeWith({ node: 'here', sizeBytes: 1024 * MIB }));
-  expect(last && fullnessOf(last)).toBe('pool');
+  expect(last && fullReasonOf(last)).toBe('pool');
 });
 
 it.each([

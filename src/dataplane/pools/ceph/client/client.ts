@@ -11,7 +11,7 @@ import {
   type CephResult,
 } from './ceph.js';
 import { ClientContainer, type ClientContainerOptions } from './client-container.js';
-import { converse, type Program } from './conversation.js';
+import { runInClient, type ClientProgram } from './protocol.js';
 
 export interface CephClientOptions extends ClientContainerOptions {
   /** The Ceph pools of the cluster, from memory. */
@@ -82,7 +82,7 @@ export function createCeph(options: CephClientOptions): CephClient {
     },
     async awaitAnswer(ctx, pool, command, last) {
       const program = programOf(pool, [...queryOf(command), last], '');
-      const result = (await converse(container.socket, program, ctx.signal)) ?? rejectSilentContainer();
+      const result = (await runInClient(container.socket, program, ctx.signal)) ?? rejectSilentContainer();
       if (result.code !== 0) throw new CephError(pool, result);
       return result.stdout.toString();
     },
@@ -136,7 +136,7 @@ class Runner {
     const program = programOf(pool, command, input);
     const slots = this.#slotsOf(pool, kindOf(command, timeoutMs));
     try {
-      return await slots.run(signal, () => converse(this.#container.socket, program, signal));
+      return await slots.run(signal, () => runInClient(this.#container.socket, program, signal));
     } catch (cause) {
       throw signal.aborted ? lateError(ctx, pool, cause) : AppError.from(cause);
     }
@@ -161,7 +161,7 @@ function kindOf([program, noun, verb]: readonly string[], timeoutMs: number): Ki
   return timeoutMs === Infinity ? 'long' : 'short';
 }
 
-function programOf(pool: CephPool, command: readonly string[], input: string | Buffer): Program {
+function programOf(pool: CephPool, command: readonly string[], input: string | Buffer): ClientProgram {
   return {
     command,
     environment: { CEPH_CONF: 'ceph.conf', CEPH_ARGS: `--id=${pool.user}`, CEPH_USER: pool.user },

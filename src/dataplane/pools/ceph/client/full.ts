@@ -20,7 +20,7 @@ const DELETE =
   'themselves, also in the trash ("docker openebs volume rm --now")';
 
 /** Why a pool is full. */
-export interface Fullness {
+export interface FullPoolCause {
   readonly problem: string;
   readonly remedy: string;
 }
@@ -33,7 +33,7 @@ export function flagsOf({ rbdPool }: CephPool, answer: unknown): string[] | null
 }
 
 /** Returns null if the pool accepts writes. */
-export function fullnessOf({ rbdPool }: CephPool, flags: readonly string[]): Fullness | null {
+export function fullPoolCauseOf({ rbdPool }: CephPool, flags: readonly string[]): FullPoolCause | null {
   if (!flags.includes('full')) return null;
   if (flags.includes('full_quota'))
     return {

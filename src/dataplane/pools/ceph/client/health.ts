@@ -6,9 +6,9 @@ import { unlessAborted } from '../../../../lib/sleep.js';
 import { few } from '../../../../lib/text.js';
 import { CephError, type CephPool } from './ceph.js';
 import type { CephClient } from './client.js';
-import { FLAGS_QUERY, flagsOf, fullnessOf } from './full.js';
+import { FLAGS_QUERY, flagsOf, fullPoolCauseOf } from './full.js';
 import { Ownership } from './ownership.js';
-import { isDenied } from './trial.js';
+import { isDenied } from './permissions.js';
 
 export const cephHealthShape = z.object({
   /** `ok`, `unreachable` (no monitor answers), `slow` (reads or writes wait), `full` or `unusable`. Newer versions may add states. */
@@ -108,7 +108,7 @@ export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): Ce
       `Ceph has no pool ${rbdPool} any more: if it was renamed, give it its name back. If it was deleted, restore the volumes of pool ${name} from backups`,
     );
   const space = spaceOf(rbdPool, answers.usage);
-  const fullness = fullnessOf(pool, flags);
+  const fullness = fullPoolCauseOf(pool, flags);
   if (fullness === null) return { ...space, ...judgeReads(pool, host, answers) };
   return { ...space, freeBytes: 0, state: 'full', ...fullness };
 }

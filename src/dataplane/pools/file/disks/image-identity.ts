@@ -35,7 +35,7 @@ export interface ImageFile extends HostFile {
  * Follows the path of an image.
  * @throws `unavailable` if its disk does not answer
  */
-export function findImage(paths: HostPaths, source: PoolSource): Promise<ImageFile> {
+export function findPoolImage(paths: HostPaths, source: PoolSource): Promise<ImageFile> {
   return onDisk(`the disk with the image of pool ${source.pool}`, async () => {
     const file = await locateOnHost(paths.view, sourceFile(paths, source));
     const found = await unlessMissing(lstat(file.inPlugin, { bigint: true }));

@@ -17,7 +17,7 @@ import { dropLedger } from '../ledger.js';
 import { forgetPool, markPool, requireDisk } from '../pool-identity.js';
 import { onPool } from '../pool-directory.js';
 import { eraseDevice, formatDevice, isDeviceOf, resolveDevice } from './device.js';
-import { findImage, identifyLoopFile } from './image-identity.js';
+import { findPoolImage, identifyLoopFile } from './image-identity.js';
 import {
   createImage,
   deleteImage,
@@ -110,7 +110,7 @@ export class ManagedPools {
       await this.#mounts.require(paths.pool(pool));
       await this.#rejectMovedImage(pool);
       const sizeBytes = await sizeOfImage(paths, source);
-      const directory = path.dirname((await findImage(paths, source)).onHost);
+      const directory = path.dirname((await findPoolImage(paths, source)).onHost);
       if (
         'sizeBytes' in medium &&
         medium.sizeBytes === sizeBytes &&
@@ -201,7 +201,7 @@ export class ManagedPools {
   }
 
   async #isLoopOf(ctx: Ctx, source: PoolSource, device: string): Promise<boolean> {
-    const { identity } = await findImage(this.#mounts.paths, source);
+    const { identity } = await findPoolImage(this.#mounts.paths, source);
     return identity !== null && identity === (await identifyLoopFile(ctx, device));
   }
 

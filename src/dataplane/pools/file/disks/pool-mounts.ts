@@ -19,7 +19,7 @@ import type { HostView } from '../../../mounts/host-view.js';
 import { listDisks } from './block-devices.js';
 import { findDevice } from './device.js';
 import {
-  findImage,
+  findPoolImage,
   identifyLoopFile,
   isImageDevice,
   movedImageError,
@@ -143,7 +143,7 @@ export class PoolMounts {
    * Call it after `findMovedImage`.
    */
   async renewNote(source: PoolSource): Promise<void> {
-    const image = await findImage(this.paths, source);
+    const image = await findPoolImage(this.paths, source);
     if (image.identity !== null && image.identity === this.#mountedFiles.get(source.pool))
       await noteImage(this.paths, source, image);
   }
@@ -151,14 +151,14 @@ export class PoolMounts {
   async #findDeviceOfMovedImage(source: PoolSource): Promise<string | null> {
     const { paths } = this;
     const { pool } = source;
-    const { identity } = await findImage(paths, source);
+    const { identity } = await findPoolImage(paths, source);
     if (identity !== null && identity === this.#mountedFiles.get(pool)) return null;
     // A false alarm would be an outage, so all facts are read again.
     await paths.awaitMounts(paths.pool(pool));
     const device = this.deviceAt(pool) ?? '';
     const mounted = isImageDevice(device) ? await identifyLoopFile(this.#life, device) : null;
     this.#mountedFiles.set(pool, mounted);
-    return mounted === null || mounted === (await findImage(paths, source)).identity ? null : device;
+    return mounted === null || mounted === (await findPoolImage(paths, source)).identity ? null : device;
   }
 
   /**
@@ -209,7 +209,7 @@ export class PoolMounts {
 
   async #stateOfImage(source: PoolSource): Promise<string> {
     const { paths } = this;
-    const { identity } = await findImage(paths, source);
+    const { identity } = await findPoolImage(paths, source);
     return JSON.stringify([identity, await exists(paths.view(imageNote(paths, source)))]);
   }
 
@@ -237,7 +237,7 @@ export class PoolMounts {
     const { paths } = this;
     const { pool } = source;
     this.#mountedFiles.delete(pool);
-    const image = await findImage(paths, source);
+    const image = await findPoolImage(paths, source);
     await rejectOtherImage(paths, source, image);
     await this.#run(ctx, 'mount-image', image.onHost, paths.pool(pool));
     // A full system disk must not stop the volumes of an image. `renewNote` retries.

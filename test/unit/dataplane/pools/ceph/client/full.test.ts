@@ -5,7 +5,7 @@ import type { Ceph, CephPool } from '../../../../../../src/dataplane/pools/ceph/
 import { RbdPools } from '../../../../../../src/dataplane/pools/ceph/rbd-pools.js';
 import {
   RbdSnapshots,
-  type SnapshotParts,
+  type RbdSnapshotParts,
 } from '../../../../../../src/dataplane/pools/ceph/rbd-snapshots.js';
 import { RbdTrash } from '../../../../../../src/dataplane/pools/ceph/trash.js';
 import type { Replica } from '../../../../../../src/dataplane/pools/pool.js';
@@ -57,7 +57,7 @@ const pools = new RbdPools(ctx, {
   requireOwned: () => Promise.resolve(),
   slowMs: 1,
 });
-const snapshots = new RbdSnapshots(stub<SnapshotParts>({ pools }));
+const snapshots = new RbdSnapshots(stub<RbdSnapshotParts>({ pools }));
 
 it.each(
   Object.entries({

@@ -7,7 +7,7 @@ import type { Job } from '../../../jobs/jobs.js';
 import type { CephResult } from './ceph.js';
 
 /** A program, and the files in its working directory. It reads the file `input`. */
-export type Program = Pick<Job, 'command' | 'environment' | 'files'>;
+export type ClientProgram = Pick<Job, 'command' | 'environment' | 'files'>;
 
 const READY = 'ready\n';
 const MAX_OUTPUT_BYTES = 64 * 2 ** 20;
@@ -19,9 +19,9 @@ const MAX_PENDING_BYTES = 2 ** 20;
  * Runs a program in the role behind this socket. Returns null if the role does not run: then the program has not started.
  * @throws `unavailable` if the role ends before the program does; the reason of the signal after it has aborted
  */
-export async function converse(
+export async function runInClient(
   socketPath: string,
-  program: Program,
+  program: ClientProgram,
   signal: AbortSignal,
 ): Promise<CephResult | null> {
   signal.throwIfAborted();
@@ -47,7 +47,7 @@ export async function converse(
 }
 
 /** Resolves when the connection has ended. */
-function follow(socket: Socket, answer: Answer, program: Program): Promise<void> {
+function follow(socket: Socket, answer: Answer, program: ClientProgram): Promise<void> {
   return new Promise((resolve, reject) => {
     // The event `close` follows each error.
     socket.on('error', () => undefined);

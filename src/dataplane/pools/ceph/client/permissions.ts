@@ -19,7 +19,7 @@ export function isDenied(reason: unknown): reason is CephError {
 }
 
 /** Returns the arguments of `ceph auth` for the least rights that volumes need. */
-export function leastRights({ namespace, rbdPool }: CephPool): string {
+export function minimalPermissions({ namespace, rbdPool }: CephPool): string {
   return `mon 'profile rbd' osd 'profile rbd pool=${rbdPool}${namespace === '' ? '' : ` namespace=${namespace}`}'`;
 }
 
@@ -33,7 +33,7 @@ export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephP
     if (!isDenied(cause)) throw cause;
     const text =
       `Ceph refuses user client.${pool.user} (${cause.message}): check that the keyring has its current key, and that it has these ` +
-      `rights: ${leastRights(pool)}`;
+      `rights: ${minimalPermissions(pool)}`;
     throw new AppError('invalid_argument', text, { cause });
   });
   const { fsid, monitors } = parseMonitors(answer);
@@ -81,7 +81,7 @@ export function readOwner(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<string>
  * @param node makes the names of the images unique
  * @throws `invalid_argument` if the user lacks a right; `unavailable`
  */
-export async function tryRights(ctx: Ctx, ceph: Ceph, pool: CephPool, node: string): Promise<void> {
+export async function checkPermissions(ctx: Ctx, ceph: Ceph, pool: CephPool, node: string): Promise<void> {
   const [image, clone] = [`openebs_trial_${node}`, `openebs_trial_${node}_clone`];
   const [first, second] = [imageSpec(pool, image), imageSpec(pool, clone)];
   const step = (what: string, work: Promise<unknown>) =>
@@ -117,6 +117,6 @@ function explain(pool: CephPool, what: string, cause: unknown): AppError {
   const { code, message } = AppError.from(cause);
   if (!isDenied(cause)) return new AppError(code, `cannot ${what}: ${message}`, { cause });
   const user = `client.${pool.user}`;
-  const text = `Ceph's user ${user} may not ${what}. These rights are enough: ceph auth caps ${user} ${leastRights(pool)}`;
+  const text = `Ceph's user ${user} may not ${what}. These rights are enough: ceph auth caps ${user} ${minimalPermissions(pool)}`;
   return new AppError('invalid_argument', text, { cause });
 }
