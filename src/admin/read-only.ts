@@ -27,7 +27,7 @@ export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: Re
   const paths = new Set(routes.map((route) => route.path));
   // Do not cache the answer: the engine can get an authorization plugin without a restart. Parallel requests share one query.
   let asking: Promise<string | null> | null = null;
-  const engineObjection = () =>
+  const findAccessProblem = () =>
     (asking ??= authorizationPlugins()
       .then(
         (names) =>
@@ -43,7 +43,7 @@ export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: Re
     // A plugin that only lists its volumes lacks most routes. The reason for that helps more than the advice to use sudo.
     const isAccepted = request.method === 'GET' && (paths.has(request.path) || api.refusal !== null);
     const message = isAccepted
-      ? await engineObjection()
+      ? await findAccessProblem()
       : 'the read-only socket does not accept this request';
     if (message === null) next();
     else response.status(403).json({ error: { code: 'needs_root', message } } satisfies ErrorMessage);

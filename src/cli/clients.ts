@@ -52,7 +52,7 @@ export function adminClientOf(send: SendCall): AdminClient {
 }
 
 /** The Docker engine that the docker command uses. */
-export interface Engine {
+export interface EngineClient {
   /** Its address, for example `unix:///var/run/docker.sock`. */
   readonly endpoint: string;
   /** The path of its socket on this host; null if the endpoint is not a unix socket. */

@@ -1,5 +1,5 @@
 /** What the code of a command gets, and what it returns or throws. */
-import type { AdminClient, Engine } from './clients.js';
+import type { AdminClient, EngineClient } from './clients.js';
 import type { ServiceViews } from './service-views.js';
 
 /** The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts. */
@@ -59,7 +59,7 @@ export interface ProcessContext {
 export interface CommandContext extends ProcessContext {
   readonly admin: AdminClient;
   /** The engine that the docker command uses. */
-  readonly engine: Engine;
+  readonly engine: EngineClient;
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
   readonly services: readonly ServiceViews[];

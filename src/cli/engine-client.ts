@@ -2,14 +2,14 @@
 import { type ApiVersions, apiPrefix } from '../docker/engine-api.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { exitCodes, Failure } from './command.js';
-import type { Engine } from './clients.js';
+import type { EngineClient } from './clients.js';
 import { askSocket, type SocketRequest } from './socket-request.js';
 
 const TIMEOUT_MS = 5000;
 const UNIX = 'unix://';
 
 /** @param endpoint the address that the docker command uses */
-export function createEngine(endpoint: string): Engine {
+export function createEngineClient(endpoint: string): EngineClient {
   const socketPath = endpoint.startsWith(UNIX) ? endpoint.slice(UNIX.length) : null;
   return {
     endpoint,
@@ -44,13 +44,13 @@ export interface InstalledPlugin {
 }
 
 /** Finds the openebs plugin under any name, preferring an enabled one. Resolves to null if it is not installed. */
-export async function findPlugin(engine: Engine): Promise<InstalledPlugin | null> {
+export async function findPlugin(engine: EngineClient): Promise<InstalledPlugin | null> {
   const ours = await listPlugins(engine);
   return ours.find(({ Enabled }) => Enabled) ?? ours[0] ?? null;
 }
 
 /** Lists all installations of the openebs plugin. */
-export async function listPlugins(engine: Engine): Promise<InstalledPlugin[]> {
+export async function listPlugins(engine: EngineClient): Promise<InstalledPlugin[]> {
   const plugins = (await engine.ask('/plugins')) as readonly InstalledPlugin[] | null;
   return (plugins ?? []).filter(({ Config }) => Config?.Interface?.Socket === 'openebs.sock');
 }

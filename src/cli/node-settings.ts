@@ -18,7 +18,7 @@ interface RemoveOptions {
 }
 
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
-  const labels = labelsOf(texts);
+  const labels = parseLabelChanges(texts);
   const found = await resolveNode(context, name);
   const document = await changeSettings(context, found, { labels });
   const pairs = Object.entries(document.labels).map(([key, value]) => `${key}=${value}`);
@@ -122,7 +122,7 @@ export async function resolveNode(context: CommandContext, name: string): Promis
  * Parses `KEY=VALUE`, which sets a label, and `KEY-`, which removes it (null).
  * @throws Failure `usage`
  */
-export function labelsOf(texts: readonly string[]): Readonly<Record<string, string | null>> {
+export function parseLabelChanges(texts: readonly string[]): Readonly<Record<string, string | null>> {
   const labels = new Map<string, string | null>();
   for (const text of texts) {
     const [, name, value = null] = /^([^=]+)=(.*)$/s.exec(text) ?? /^([^=]+)-$/.exec(text) ?? [];

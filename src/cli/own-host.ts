@@ -8,16 +8,16 @@ import path from 'node:path';
 import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { asObject, asText } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
-import type { Engine } from './clients.js';
+import type { EngineClient } from './clients.js';
 import { DEFAULT_ENGINE } from './command-line/docker-globals.js';
 import { exitCodes, Failure } from './command.js';
-import { createEngine, findPlugin } from './engine-client.js';
+import { createEngineClient, findPlugin } from './engine-client.js';
 
 /** What identifies the host on which the command runs. */
 export interface OwnHost {
   readonly hostname: string;
   /** The engine at Docker's default socket. */
-  readonly engine: Engine;
+  readonly engine: EngineClient;
   /** Directory of the plugin's sockets. */
   readonly sockets: string;
 }
@@ -25,7 +25,7 @@ export interface OwnHost {
 function thisHost(): OwnHost {
   return {
     hostname: hostname(),
-    engine: createEngine(DEFAULT_ENGINE),
+    engine: createEngineClient(DEFAULT_ENGINE),
     sockets: path.dirname(DEFAULT_SOCKET),
   };
 }
@@ -35,7 +35,7 @@ function thisHost(): OwnHost {
  * @param chosen the engine that docker uses
  * @throws Failure `unreachable` if that engine is not known to be the one of this host
  */
-export async function requireOwnEngine(chosen: Engine, own = thisHost()): Promise<Engine> {
+export async function requireOwnEngine(chosen: EngineClient, own = thisHost()): Promise<EngineClient> {
   const refusal = (target: string, there: string) =>
     new Failure(
       exitCodes.unreachable,
@@ -63,7 +63,7 @@ export async function requireOwnEngine(chosen: Engine, own = thisHost()): Promis
     throw elsewhere(`, which does not answer (${(reason as Error).message})`);
   });
   if (info['Name'] !== own.hostname) throw refusal(`the engine at ${chosen.endpoint}`, asText(info['Name']));
-  if (await hasOtherEngineThePlugin(own.engine, asText(info['ID']))) throw elsewhere();
+  if (await isPluginInOtherEngine(own.engine, asText(info['ID']))) throw elsewhere();
   return chosen;
 }
 
@@ -78,7 +78,7 @@ async function resolved(file: string): Promise<string> {
 /**
  * True if the plugin is installed in another engine than the chosen one. Compares engine IDs, because host names are not unique, and a host can have several engines.
  */
-async function hasOtherEngineThePlugin(defaultEngine: Engine, chosenId: string): Promise<boolean> {
+async function isPluginInOtherEngine(defaultEngine: EngineClient, chosenId: string): Promise<boolean> {
   try {
     if ((await findPlugin(defaultEngine)) === null) return false;
     return asObject(await defaultEngine.ask('/info'))['ID'] !== chosenId;

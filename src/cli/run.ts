@@ -1,6 +1,6 @@
 /** Runs one command line and returns its exit code. */
 import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
-import { adminClientOf, type Engine, type SendCall } from './clients.js';
+import { adminClientOf, type EngineClient, type SendCall } from './clients.js';
 import { isReadOnlyCall } from './command-line/declaration.js';
 import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
@@ -12,7 +12,7 @@ import {
   splitGlobals,
 } from './command-line/docker-globals.js';
 import { commandTableOf } from './commands/all.js';
-import { createEngine } from './engine-client.js';
+import { createEngineClient } from './engine-client.js';
 import type { CliExtension } from './extension.js';
 import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
@@ -20,7 +20,7 @@ import { requireOwnEngine } from './own-host.js';
 import { needsRoot, withSudo } from './sudo.js';
 
 /** The process, with its arguments and environment. */
-export interface Program extends ProcessContext {
+export interface CliProcess extends ProcessContext {
   /** As docker passes them to a plugin: with docker's own flags before the name of the plugin. */
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -32,7 +32,7 @@ export interface Program extends ProcessContext {
 const COMPLETION_MS = 1500;
 
 /** Runs the command line and resolves to its exit code. It prints a failure instead of rejecting. */
-export async function runProgram(program: Program): Promise<ExitCode> {
+export async function runProgram(program: CliProcess): Promise<ExitCode> {
   const printError = (text: string) => {
     program.printError(plainLines(text));
   };
@@ -50,7 +50,7 @@ export async function runProgram(program: Program): Promise<ExitCode> {
   }
 }
 
-async function run(program: Program): Promise<ExitCode> {
+async function run(program: CliProcess): Promise<ExitCode> {
   const { globals, rest } = splitGlobals(program.args);
   const [first = '', ...more] = rest;
   const table = commandTableOf(program.extensions);
@@ -97,7 +97,7 @@ async function run(program: Program): Promise<ExitCode> {
 
 /** @throws Failure as `locatePlugin` does */
 async function createContext(
-  program: Program,
+  program: CliProcess,
   globals: DockerGlobals,
   givenSocket?: string,
 ): Promise<CommandContext> {
@@ -111,13 +111,13 @@ async function createContext(
  * @throws Failure if docker uses the engine of another host
  */
 async function locatePlugin(
-  program: Program,
+  program: CliProcess,
   globals: DockerGlobals,
   givenSocket?: string,
   timeoutMs?: number,
-): Promise<{ readonly engine: Engine; readonly send: SendCall }> {
+): Promise<{ readonly engine: EngineClient; readonly send: SendCall }> {
   const isGiven = givenSocket !== undefined;
-  const chosen = createEngine(engineEndpoint(globals, program.env));
+  const chosen = createEngineClient(engineEndpoint(globals, program.env));
   const engine = isGiven ? chosen : await requireOwnEngine(chosen);
   const socketPath = givenSocket ?? (program.isRoot ? DEFAULT_SOCKET : READ_ONLY_SOCKET);
   const sudoLine = withSudo(splitGlobals(program.args).rest);

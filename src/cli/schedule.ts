@@ -5,7 +5,7 @@ import { splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';
 import { table } from './output/table.js';
-import { optionsOf } from './volume-options.js';
+import { parseOptArguments } from './volume-options.js';
 
 interface ExplainOptions {
   readonly opt: readonly string[];
@@ -23,7 +23,7 @@ export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
   if (call.options.container) return explainContainer(call);
   const { hosts } = await context.admin.post('/v1/schedule', {
     name: call.names[0] ?? '',
-    options: optionsOf(call.options.opt),
+    options: parseOptArguments(call.options.opt),
   });
   const chosen = hosts.find(({ isPossible }) => isPossible);
   const rows = hosts.map((host) => {

@@ -6,7 +6,7 @@ import { exists } from '../lib/files.js';
 import { asList, asObject, asText } from '../lib/json.js';
 import { readRejectedSettings } from '../config/rejected-settings.js';
 import { explainEngine } from './doctor/engine.js';
-import type { Engine } from './clients.js';
+import type { EngineClient } from './clients.js';
 import { findPlugin } from './engine-client.js';
 import { notListening } from './socket-request.js';
 import { exitCodes, Failure, NoPermission } from './command.js';
@@ -16,7 +16,7 @@ export interface SocketSituation {
   readonly socketPath: string;
   /** The path comes from `--socket`. */
   readonly isGiven: boolean;
-  readonly engine: Engine;
+  readonly engine: EngineClient;
 }
 
 /** The remedy if the plugin is not installed. */
@@ -67,12 +67,12 @@ export async function explainUnreachable(
   return findReason(engine, socketPath);
 }
 
-async function findReason(engine: Engine, socketPath: string): Promise<Failure> {
+async function findReason(engine: EngineClient, socketPath: string): Promise<Failure> {
   try {
     const plugin = await findPlugin(engine);
     if (plugin === null)
       return unreachable(
-        `the plugin openebs is not installed on this host: ${HOW_TO_INSTALL}${await describeRemains()}`,
+        `the plugin openebs is not installed on this host: ${HOW_TO_INSTALL}${await describeLeftovers()}`,
       );
     const name = plugin.Name.replace(/:latest$/, '');
     const rejected = plugin.Enabled ? null : await readRejectedSettings();
@@ -92,7 +92,7 @@ async function findReason(engine: Engine, socketPath: string): Promise<Failure> 
 }
 
 /** `docker plugin rm` leaves the data, the plugin's containers, and this command. */
-async function describeRemains(): Promise<string> {
+async function describeLeftovers(): Promise<string> {
   if (!(await exists(UNINSTALL_SCRIPT))) return '';
   return `. It was removed, but its volumes and their data are still there. A new installation finds them. To remove its containers and this command instead: sudo ${UNINSTALL_SCRIPT}`;
 }
@@ -100,7 +100,7 @@ async function describeRemains(): Promise<string> {
 /**
  * Returns what the plugin's start is waiting for. The driver's socket listens first, and reports that to Docker.
  */
-async function askDriver(engine: Engine): Promise<string | null> {
+async function askDriver(engine: EngineClient): Promise<string | null> {
   const answer = await engine.ask('/volumes').catch(() => null);
   const warning = asList(asObject(answer)['Warnings'])
     .map(asText)

@@ -13,7 +13,7 @@ export const updateVolume: Run<UpdateOptions> = async (
 ) => {
   if (opt.length === 0)
     throw new Failure(exitCodes.usage, 'nothing to change: give an option, such as -o snapshots=daily:7');
-  const request: InputOf<'POST', '/v1/volumes/update'> = { volume, options: optionsOf(opt) };
+  const request: InputOf<'POST', '/v1/volumes/update'> = { volume, options: parseOptArguments(opt) };
   await admin.post('/v1/volumes/update', request);
   return { document: request, text: `${volume}\n` };
 };
@@ -22,7 +22,7 @@ export const updateVolume: Run<UpdateOptions> = async (
  * Parses the values of `--opt`.
  * @throws Failure `usage`
  */
-export function optionsOf(texts: readonly string[]): Readonly<Record<string, string>> {
+export function parseOptArguments(texts: readonly string[]): Readonly<Record<string, string>> {
   return Object.fromEntries(
     texts.map((text): [string, string] => {
       const equals = text.indexOf('=');

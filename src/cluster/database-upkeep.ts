@@ -28,7 +28,7 @@ export interface DatabaseUpkeepDeps {
 }
 
 /** Pause after an attempt without success. After a timeout, a member may still be working on its defragmentation. */
-const AGAIN_MS = 5 * 60_000;
+const RETRY_MS = 5 * 60_000;
 const COUNT_MS = 10_000;
 const PROBLEM = 'etcd is out of space';
 
@@ -109,7 +109,7 @@ export class DatabaseUpkeep {
     if (tooLarge.length > 0) {
       this.#fullReport ??= await this.#reportFull(ctx, Math.max(...tooLarge));
       this.doing = this.#fullReport;
-      this.#nextAt = this.#deps.now() + AGAIN_MS;
+      this.#nextAt = this.#deps.now() + RETRY_MS;
       return false;
     }
     this.#begin(ctx, 'disarm', 'etcd has free space again: clearing the alarm NOSPACE to allow writes');
@@ -126,7 +126,7 @@ export class DatabaseUpkeep {
     const canHelp = status.dbBytesInUse <= this.#limit || this.#fullReport === null;
     if (status.dbBytes <= this.#limit || !canHelp) return status;
     this.#begin(ctx, 'defragment', `${PROBLEM}: defragmenting the member on ${memberName(member)}`);
-    this.#nextAt = this.#deps.now() + AGAIN_MS;
+    this.#nextAt = this.#deps.now() + RETRY_MS;
     await members.defragment(ctx, member.clientUrl);
     this.#nextAt = -Infinity;
     return members.status(ctx, member.clientUrl);

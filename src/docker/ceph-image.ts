@@ -10,7 +10,7 @@ import { AppError } from '../errors.js';
 import { cephClientDirectory, INSTALL_CEPH_CLIENT } from './ceph-client-files.js';
 import { exists, unlessMissing } from '../lib/files.js';
 import { call, request } from './engine-call.js';
-import { type ImageDescription, OwnImage, readDescription, readPackedImage } from './own-image.js';
+import { type ImageDescription, OwnImage, readImageDescription, readPackedImage } from './own-image.js';
 import { parseInspection } from './shapes.js';
 
 /** Which client belongs to this version of the plugin. */
@@ -36,7 +36,7 @@ export async function locateCephImage(
 ): Promise<CephImageLocation | null> {
   const reference = (await unlessMissing(readFile(path.join(appDirectory, 'ceph-image'), 'utf8')))?.trim();
   if (reference === undefined) return null;
-  const published = await unlessMissing(readDescription(path.join(appDirectory, 'ceph-image.json')));
+  const published = await unlessMissing(readImageDescription(path.join(appDirectory, 'ceph-image.json')));
   return { reference, directory: view(cephClientDirectory(reference)), published, pluginId };
 }
 

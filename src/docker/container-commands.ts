@@ -19,7 +19,7 @@ export interface ShellCommand {
 const POLL = { minMs: 20, maxMs: 1000 };
 
 /** Implements `DockerClient.runInContainer`. */
-export async function runCommand(
+export async function execInContainer(
   ctx: Ctx,
   docker: Docker,
   { container, text, user }: ShellCommand,

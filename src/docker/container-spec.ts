@@ -44,7 +44,7 @@ export function placementOf(spec: ContainerSpec): Placement | null {
 }
 
 /** The other containers that the container uses. */
-export function containersOf(spec: Pick<ContainerSpec, 'HostConfig'>): string[] {
+export function usedContainersOf(spec: Pick<ContainerSpec, 'HostConfig'>): string[] {
   const { IpcMode, Links, NetworkMode, PidMode, VolumesFrom } = spec.HostConfig ?? {};
   const modes = [NetworkMode, IpcMode, PidMode].map((mode) => /^container:(.+)$/.exec(mode ?? '')?.[1] ?? '');
   const others = [...(VolumesFrom ?? []), ...(Links ?? [])].map((text) => text.split(':')[0] ?? '');

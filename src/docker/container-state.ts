@@ -70,7 +70,7 @@ export function containerStateOf(inspected: Container): ContainerState {
     hasRun,
     startedAtMs: hasRun ? startedAtMs : Date.parse(Created),
     error: State.Error,
-    failure: failureOf(State.Error),
+    failure: startFailureOf(State.Error),
     dependencies: dependenciesOf(HostConfig),
   };
 }
@@ -117,7 +117,7 @@ export function isFailedMount(error: string): boolean {
 }
 
 /** Reads from the engine's error why a container has not started. */
-export function failureOf(error: string): StartFailure | null {
+export function startFailureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';
   if (FAILED_DEPENDENCY.test(error)) return 'dependency';
   return error.includes(CANCELED) ? 'canceled' : null;

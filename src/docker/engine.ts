@@ -8,7 +8,7 @@ import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
 import { call, openEngine, refusalOf, request, statusOf } from './engine-call.js';
 import { HttpDockerClient } from './http-client.js';
 import { OwnContainers } from './own-containers.js';
-import { type ImageState, OwnImage, type PackedImage } from './own-image.js';
+import { type OwnImageState, OwnImage, type PackedImage } from './own-image.js';
 
 /** A `DockerClient` that also runs the plugin's own containers. */
 export type Engine = Pick<HostEngine, keyof HostEngine>;
@@ -43,7 +43,7 @@ class HostEngine extends HttpDockerClient {
   }
 
   /** Whether the engine had that image at the last check. Answers from memory. */
-  imageState(): ImageState {
+  imageState(): OwnImageState {
     return this.#image.state;
   }
 

@@ -34,7 +34,7 @@ export interface RegularFile {
 }
 
 /** A name that no directory contains. */
-const NEVER = 'openebs-no-such-file';
+const NONEXISTENT_NAME = 'openebs-no-such-file';
 /** Where the helper container has the path. */
 const INSIDE = '/mounted';
 const MAX_ARCHIVE_BYTES = 2 ** 20;
@@ -51,7 +51,7 @@ interface Bind {
 }
 
 /** Mounts a path under its own base name, so that the archive entry has that name. */
-const underItsName = (file: string): Bind => ({
+const bindUnderBaseName = (file: string): Bind => ({
   Source: file,
   Target: path.join(INSIDE, path.basename(file)),
 });
@@ -79,7 +79,7 @@ export class HostFiles {
   async kindOf(ctx: Ctx, file: string): Promise<PathKind> {
     const binds = [
       { Source: file, Target: '/one' },
-      { Source: path.join(file, NEVER), Target: '/other' },
+      { Source: path.join(file, NONEXISTENT_NAME), Target: '/other' },
     ];
     try {
       await this.#engine.create(ctx, 'containers', '', helperWith(binds));
@@ -89,7 +89,7 @@ export class HostFiles {
       if (refusalOf(reason) !== 400) return 'unknown';
       const { message } = AppError.from(reason);
       const isMissing = message.includes('does not exist');
-      if (!message.includes(NEVER)) return isMissing ? 'missing' : 'unknown';
+      if (!message.includes(NONEXISTENT_NAME)) return isMissing ? 'missing' : 'unknown';
       return isMissing ? 'directory' : 'file';
     }
   }
@@ -105,7 +105,7 @@ export class HostFiles {
   /** Returns null if the path is missing, or is no regular file. */
   async readRegularFile(ctx: Ctx, file: string, maxBytes: number): Promise<RegularFile | null> {
     if (['missing', 'directory'].includes(await this.kindOf(ctx, file))) return null;
-    const archive = await this.#pack(ctx, underItsName(file), maxBytes + HEADER_BYTES);
+    const archive = await this.#pack(ctx, bindUnderBaseName(file), maxBytes + HEADER_BYTES);
     const entry = await firstEntryOf(archive);
     if (entry?.type !== 'file') return null;
     if (entry.size > maxBytes) return { entry, content: null };
@@ -115,7 +115,7 @@ export class HostFiles {
 
   /** Returns the owner and the mode of a directory. */
   async describeDirectory(ctx: Ctx, directory: string): Promise<TarEntry> {
-    const bind = underItsName(directory);
+    const bind = bindUnderBaseName(directory);
     // Try without submounts, because the engine reads ahead and could block on a hung mount. In a user namespace, Linux can refuse that.
     const archive = await this.#pack(
       ctx,
@@ -151,7 +151,7 @@ export class HostFiles {
    * @throws `invalid_argument` if it is too large
    */
   pack(ctx: Ctx, file: string): Promise<Buffer> {
-    return this.#packWhole(ctx, underItsName(file));
+    return this.#packWhole(ctx, bindUnderBaseName(file));
   }
 
   /** Returns a tar archive of a directory without its content. */

@@ -7,7 +7,7 @@ import { AppError } from '../errors.js';
 import { type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
-import { runCommand, type ShellCommand } from './container-commands.js';
+import { execInContainer, type ShellCommand } from './container-commands.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import {
   call,
@@ -174,7 +174,7 @@ export class HttpDockerClient extends DockerClient {
   }
 
   runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null> {
-    return runCommand(ctx, this.#docker, command);
+    return execInContainer(ctx, this.#docker, command);
   }
 
   usedMemoryBytes(ctx: Ctx, container: string): Promise<number> {

@@ -12,7 +12,7 @@ const SETTLE_POLL_MS = 500;
 /**
  * An application may keep exiting until its database answers. Docker's pauses before this many restarts add up to about 25 s.
  */
-const MOST_RESTARTS = 8;
+const MAX_RESTARTS = 8;
 
 /** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
 export async function stopContainers(
@@ -33,7 +33,7 @@ export async function stopContainers(
     };
     stops.set(container, stop());
   }
-  await allEnded(stops.values());
+  await settleAll(stops.values());
 }
 
 /**
@@ -63,7 +63,7 @@ export async function startContainers(
     };
     starts.set(container, start());
   }
-  await allEnded(starts.values());
+  await settleAll(starts.values());
 }
 
 export async function startUnlessRunning(ctx: Ctx, engine: DockerClient, key: string): Promise<void> {
@@ -82,7 +82,7 @@ async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string):
 }
 
 /** Waits for all promises before it rejects, so that a cleanup step sees the final state. */
-async function allEnded(promises: Iterable<Promise<void>>): Promise<void> {
+async function settleAll(promises: Iterable<Promise<void>>): Promise<void> {
   const results = await Promise.allSettled(promises);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure) throw failure.reason;
@@ -101,7 +101,7 @@ export async function disableRestarts(
 }
 
 /** Returns the names of the containers that wait for a restart, or are unhealthy. */
-export async function troubledContainers(
+export async function unhealthyContainers(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly SavedContainer[],
@@ -144,7 +144,7 @@ function checkedState(name: string, inspected: Container | null): Container['Sta
   if (inspected === null) throw failure('was removed');
   const state = inspected.State;
   if (!isRunning(inspected)) throw failure(`has exited with code ${String(state.ExitCode)}`);
-  if (inspected.RestartCount >= MOST_RESTARTS) throw failure('keeps restarting');
+  if (inspected.RestartCount >= MAX_RESTARTS) throw failure('keeps restarting');
   if (!state.Restarting && state.Health.Status === 'unhealthy') throw failure('is unhealthy');
   return state;
 }

@@ -15,7 +15,7 @@ import type { OwnImage } from './own-image.js';
 /** Called with `created` if there was no container, and with `replaced` if the new one replaces a stopped one. */
 export type OnCreate = (how: 'created' | 'replaced') => void;
 
-export interface ContainerSpec {
+export interface OwnContainerSpec {
   readonly name: string;
   /** `ceph`: the optional image with Ceph's client. By default, the data-plane image. */
   readonly image?: 'ceph';
@@ -35,7 +35,7 @@ export interface ContainerSpec {
 
 /** How the container of a job is created (dataplane/jobs/). */
 export interface JobContainerSpec extends Pick<
-  ContainerSpec,
+  OwnContainerSpec,
   'name' | 'image' | 'labels' | 'capabilities' | 'stopTimeoutSeconds'
 > {
   readonly mounts: readonly JobContainerMount[];
@@ -60,7 +60,7 @@ export interface JobContainerMount {
 /** The ID of an image, or the name of a volume that exists. */
 export type Pinned = { readonly image: string } | { readonly volume: string };
 
-export interface PinSpec extends Pick<ContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
+export interface PinSpec extends Pick<OwnContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
   readonly pinned: Pinned;
 }
 
@@ -99,7 +99,7 @@ export class OwnContainers {
    * does not run. Idempotent.
    * @param onCreate is called before a new container starts, because the engine finishes a start even if this call times out
    */
-  async ensureContainer(ctx: Ctx, spec: ContainerSpec, onCreate?: OnCreate): Promise<void> {
+  async ensureContainer(ctx: Ctx, spec: OwnContainerSpec, onCreate?: OnCreate): Promise<void> {
     const options = await this.#optionsOf(ctx, spec);
     return call(ctx, `run container ${spec.name}`, async (abortSignal) => {
       if (spec.canSleep === true && (await this.#wake(spec, options, abortSignal))) return;
@@ -123,7 +123,7 @@ export class OwnContainers {
    * Runs `command`, a program of the plugin's image, to its end in a new container, and removes that. If an earlier call has left a
    * container of this name, waits for its end first.
    */
-  async runJob(ctx: Ctx, spec: ContainerSpec): Promise<JobResult> {
+  async runJob(ctx: Ctx, spec: OwnContainerSpec): Promise<JobResult> {
     const options = asJob(await this.#optionsOf(ctx, spec));
     return call(ctx, `run container ${spec.name}`, async (abortSignal) => {
       const container = this.#docker.getContainer(spec.name);
@@ -186,13 +186,13 @@ export class OwnContainers {
    * Creates the container under its sleeping name, so that `ensureContainer` only has to start it. Despite its restart policy,
    * the engine never starts a container that has not run before. Idempotent.
    */
-  async createAsleep(ctx: Ctx, spec: ContainerSpec): Promise<void> {
+  async createAsleep(ctx: Ctx, spec: OwnContainerSpec): Promise<void> {
     const options = { ...(await this.#optionsOf(ctx, spec)), name: `${spec.name}${ASLEEP}` };
     await call(ctx, `create container ${options.name}`, (signal) => this.#create(options, signal));
   }
 
   /** Returns false if there is no sleeping container. Removes one that is outdated, or that somebody else has started. */
-  async #wake(spec: ContainerSpec, options: CreateOptions, abortSignal: AbortSignal): Promise<boolean> {
+  async #wake(spec: OwnContainerSpec, options: CreateOptions, abortSignal: AbortSignal): Promise<boolean> {
     const named = this.#docker.getContainer(`${spec.name}${ASLEEP}`);
     const found = await orAbsent(() => named.inspect({ abortSignal }), null);
     if (!found) return false;
@@ -214,7 +214,7 @@ export class OwnContainers {
     return false;
   }
 
-  async #optionsOf(ctx: Ctx, spec: ContainerSpec): Promise<CreateOptions> {
+  async #optionsOf(ctx: Ctx, spec: OwnContainerSpec): Promise<CreateOptions> {
     if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
     this.#isVersionChecked = true;
     const own = spec.image === 'ceph' ? await this.#cephImage.require() : this.#image;
@@ -293,7 +293,7 @@ async function stopAndRemove(
 }
 
 /** True if the container mounts a directory of the spec. The name alone proves nothing: another program can use it too. */
-function isCreatedByPlugin({ Mounts }: Docker.ContainerInspectInfo, { binds }: ContainerSpec): boolean {
+function isCreatedByPlugin({ Mounts }: Docker.ContainerInspectInfo, { binds }: OwnContainerSpec): boolean {
   return binds.length === 0 || binds.some(({ source }) => Mounts.some(({ Source }) => Source === source));
 }
 
@@ -404,7 +404,7 @@ function asPin(
 }
 
 function createOptions(
-  spec: ContainerSpec,
+  spec: OwnContainerSpec,
   image: { readonly id: string; readonly name: string },
   openFiles: number,
 ): CreateOptions {

@@ -42,12 +42,12 @@ export interface PackedImage extends ImageDescription {
 
 /** Reads the description of the image that the plugin contains in this directory. */
 export async function readPackedImage(directory: string): Promise<PackedImage> {
-  const description = await readDescription(path.join(directory, 'image.json'));
+  const description = await readImageDescription(path.join(directory, 'image.json'));
   return { ...description, archive: path.join(directory, 'image.tar.gz') };
 }
 
 /** Reads a file such as image.json. */
-export async function readDescription(file: string): Promise<ImageDescription> {
+export async function readImageDescription(file: string): Promise<ImageDescription> {
   return shape.parse(JSON.parse(await readFile(file, 'utf8')));
 }
 
@@ -55,7 +55,7 @@ const IMPORT_TIMEOUT_MS = 180_000;
 /** Enough for 40 MB at 0.5 Mbit/s. */
 const PULL_TIMEOUT_MS = 900_000;
 
-export type ImageState = 'unknown' | 'importing' | 'ready';
+export type OwnImageState = 'unknown' | 'importing' | 'ready';
 
 /** Makes sure that the engine has the plugin's image, with the expected content. */
 export class OwnImage {
@@ -79,7 +79,7 @@ export class OwnImage {
   }
 
   /** `unknown`: the engine has not answered yet, or the last import has failed. */
-  get state(): ImageState {
+  get state(): OwnImageState {
     if (this.#importing !== null) return 'importing';
     return this.#known === null ? 'unknown' : 'ready';
   }

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
-import { containersOf, serviceOf } from './container-spec.js';
+import { usedContainersOf, serviceOf } from './container-spec.js';
 import { nameOf } from './containers.js';
 import {
   type Container,
@@ -168,7 +168,7 @@ export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedC
     .split(',')
     .filter((entry) => entry !== '')
     .map((entry) => entry.split(':'));
-  const used = containersOf(spec).map((key) => key.replace(/^\//, ''));
+  const used = usedContainersOf(spec).map((key) => key.replace(/^\//, ''));
   return others.flatMap((container) => {
     const entry = entries.find(([service]) => service === container.service);
     if (!entry && !used.includes(container.id) && !used.includes(container.name)) return [];

@@ -200,7 +200,7 @@ export const volumeSpecShape = z.looseObject({
   DriverOpts: optional(textMap),
   Labels: optional(textMap),
 });
-export type VolumeSpec = z.infer<typeof volumeSpecShape>;
+export type DockerVolumeSpec = z.infer<typeof volumeSpecShape>;
 
 export const volumeShape = objectOf({
   Name: text,

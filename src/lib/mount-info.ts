@@ -76,7 +76,7 @@ export function contains(outer: string, inner: string): boolean {
 }
 
 /** Returns the mounts through which the kernel reaches the path. The last one is visible, and hides the others. */
-function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEntry[] {
+function mountsAlongPath(mounts: readonly MountEntry[], target: string): MountEntry[] {
   const above = mounts.filter(({ mountpoint }) => contains(mountpoint, target));
   const ids = new Set(above.map(({ id }) => id));
   const way: MountEntry[] = [];
@@ -92,7 +92,7 @@ function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEnt
 
 /** Returns the mount that has the file with this path. */
 export function mountOf(mounts: readonly MountEntry[], target: string): MountEntry | undefined {
-  return mountsOnTheWay(mounts, target).at(-1);
+  return mountsAlongPath(mounts, target).at(-1);
 }
 
 /** Returns the mount that is visible at this directory; undefined if the directory is not a mountpoint. */
@@ -108,7 +108,7 @@ export function placeIn({ device, root, mountpoint }: MountEntry, target: string
 
 /** Returns all directories that have this path, as in `placeIn`. The last one is visible, the others are below a mount. */
 export function placesOf(mounts: readonly MountEntry[], target: string): string[] {
-  return mountsOnTheWay(mounts, target).map((mount) => placeIn(mount, target));
+  return mountsAlongPath(mounts, target).map((mount) => placeIn(mount, target));
 }
 
 /** A remount changes `isReadOnly` only in its own namespace, so it is a difference too. */
@@ -123,8 +123,8 @@ export function compareTrees(original: MountTree, copy: MountTree): MountDiffere
     .toSorted((one, other) => one.length - other.length)
     .flatMap((at) => {
       const [there, here] = [path.join(original.directory, at), path.join(copy.directory, at)];
-      const wanted = mountsOnTheWay(original.mounts, there).map((mount) => describe(mount, there));
-      const visible = mountsOnTheWay(copy.mounts, here).at(-1);
+      const wanted = mountsAlongPath(original.mounts, there).map((mount) => describe(mount, there));
+      const visible = mountsAlongPath(copy.mounts, here).at(-1);
       const found = visible && describe(visible, here);
       if (found === wanted.at(-1)) return [];
       return [{ at, isSurplus: visible?.mountpoint === here && !wanted.includes(found ?? '') }];

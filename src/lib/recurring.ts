@@ -3,7 +3,7 @@
  * that they wake the process together.
  */
 import type { Ctx } from '../context.js';
-import { msToBeat, sleepToBeat } from './sleep.js';
+import { msToNextTick, sleepToNextTick } from './sleep.js';
 
 /** The interval of a task on a busy host, and on an idle one. `slowMs` is a multiple of `fastMs`. */
 export interface Intervals {
@@ -56,10 +56,10 @@ export async function untilDue(
   { fastMs, slowMs }: Intervals,
   isIdle: () => boolean,
   signal: AbortSignal,
-  pause = sleepToBeat,
+  pause = sleepToNextTick,
 ): Promise<void> {
   // Timers are not exact, so the last fast tick may come a little before the slow one.
-  const dueMs = performance.now() + msToBeat(slowMs) - fastMs / 2;
+  const dueMs = performance.now() + msToNextTick(slowMs) - fastMs / 2;
   do await pause(fastMs, signal);
   while (!signal.aborted && performance.now() < dueMs && isIdle());
 }

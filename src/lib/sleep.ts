@@ -12,12 +12,12 @@ const EARLY_MS = 2;
  * Waits until the monotonic clock reaches the next multiple of `ms`. So regular checks wake the process together, which
  * costs less than one wake-up for each.
  */
-export function sleepToBeat(ms: number, signal?: AbortSignal): Promise<void> {
-  return sleep(msToBeat(ms), signal);
+export function sleepToNextTick(ms: number, signal?: AbortSignal): Promise<void> {
+  return sleep(msToNextTick(ms), signal);
 }
 
-/** The milliseconds that `sleepToBeat` would wait now. */
-export function msToBeat(ms: number): number {
+/** The milliseconds that `sleepToNextTick` would wait now. */
+export function msToNextTick(ms: number): number {
   return ms + EARLY_MS - ((performance.now() + EARLY_MS) % ms);
 }
 

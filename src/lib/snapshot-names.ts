@@ -50,7 +50,7 @@ export function nameByTime(time: Date, taken: ReadonlySet<string>, prefix = ''):
  * Says how to get back the data of a project snapshot that cannot be used. Empty without any reference.
  * @param references the snapshots of its volumes, as `VOLUME@NAME`
  */
-export function adviseOnData(references: readonly string[]): string {
+export function describeDataRecovery(references: readonly string[]): string {
   const commands = references.map((reference) => `"docker openebs snapshot rollback --restart ${reference}"`);
   return commands.length === 0
     ? ''

@@ -34,7 +34,7 @@ export interface WorkQueueOptions {
 }
 
 /** The consecutive runs of a key that have asked for a retry. */
-export interface Retries {
+export interface RetryState {
   readonly count: number;
   /** Empty if the last one has not thrown. */
   readonly error: string;
@@ -61,7 +61,7 @@ export class WorkQueue {
   readonly #slots = new Set<string>();
   /** The running keys whose result must be ignored. */
   readonly #removed = new Set<string>();
-  readonly #retries = new Map<string, Retries>();
+  readonly #retries = new Map<string, RetryState>();
   readonly #idle = new Map<string, PromiseWithResolvers<undefined>>();
 
   constructor(ctx: Ctx, options: WorkQueueOptions) {
@@ -81,7 +81,7 @@ export class WorkQueue {
     return delay !== undefined && (delay.timer !== undefined || performance.now() < delay.dueMs);
   }
 
-  retriesOf(key: string): Retries | undefined {
+  retriesOf(key: string): RetryState | undefined {
     return this.#retries.get(key);
   }
 

@@ -22,7 +22,7 @@ const withState = (inspected: Inspected, change: object): Inspected => ({
 const changes = new Map<string, (inspected: Inspected) => Inspected | null>([
   ['destroy', () => null],
   ['die', asEnded],
-  // `StoppingContainers` knows the signal.
+  // `StopSignals` knows the signal.
   ['kill', (inspected) => inspected],
   ['pause', (inspected) => withState(inspected, { Paused: true, Status: 'paused' })],
   ['health_status: unhealthy', (inspected) => withState(inspected, { Health: { Status: 'unhealthy' } })],
@@ -79,7 +79,7 @@ type Signals = z.infer<typeof signalsNote>;
  *
  * The engine remembers only its last 256 events, so the signals are also in a file for the next process.
  */
-export class StoppingContainers {
+export class StopSignals {
   readonly #runFile: RunFile<Signals> | undefined;
   readonly #signals: Map<string, Signals[string]>;
   #saving: NodeJS.Timeout | undefined;

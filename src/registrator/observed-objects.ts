@@ -31,7 +31,7 @@ import { backoffMs } from '../lib/retry.js';
 import type { Log } from '../log.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { type Affected, affectedBy, canWait } from './affected-objects.js';
-import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
+import { afterEvents, isRunning, StopSignals, takesOutOfService } from './container-life.js';
 import { stablePart } from './stable-part.js';
 
 export interface ObservedObjectsOptions {
@@ -40,7 +40,7 @@ export interface ObservedObjectsOptions {
   readonly log: Log;
   /** Called in order for each object; null: the object was removed. If it throws, the object is reported again later. */
   readonly onChange: (kind: ObjectKind, id: string, object: Inspected | null) => Promise<void>;
-  readonly stopping?: StoppingContainers;
+  readonly stopping?: StopSignals;
   readonly limits?: Partial<ObjectLimits>;
 }
 
@@ -52,7 +52,7 @@ const objectDefaults = {
   /** The same for hints that come while a container waits for its volumes (`canWait`). */
   lateDebounceMs: 2000,
   /** Maximum number of parallel queries. */
-  sideBySide: 8,
+  concurrency: 8,
   /** A query that has waited this long for the engine no longer counts against that maximum. */
   slowMs: 200,
   reconcileEveryMs: 300_000,
@@ -134,7 +134,7 @@ export class ObservedObjects {
    */
   readonly #readyRoutine = new Set<Query>();
   readonly #running = new Map<Query, Promise<void>>();
-  /** Running queries that count against `sideBySide`. */
+  /** Running queries that count against `concurrency`. */
   readonly #counted = new Set<Query>();
   /** The queries that have to succeed before the start is complete. */
   readonly #initial = new Set<Query>();
@@ -142,7 +142,7 @@ export class ObservedObjects {
   /** Resolves when each object that existed at the start is reported. Does not wait for those that cannot be inspected. */
   readonly complete = this.#complete.promise;
   readonly #closing = new AbortController();
-  readonly #stopping: StoppingContainers;
+  readonly #stopping: StopSignals;
   #begun = 0;
   #reportRounds = 0;
   #subscription: { close(): void } | null = null;
@@ -153,7 +153,7 @@ export class ObservedObjects {
   constructor(options: ObservedObjectsOptions) {
     this.#options = options;
     this.#limits = { ...objectDefaults, ...options.limits };
-    this.#stopping = options.stopping ?? new StoppingContainers();
+    this.#stopping = options.stopping ?? new StopSignals();
     this.#lists = objectKinds.map((kind) => this.#queryOf({ kind, id: null }));
   }
 
@@ -288,7 +288,7 @@ export class ObservedObjects {
   }
 
   #begin(): void {
-    while (this.#counted.size < this.#limits.sideBySide && !this.#closing.signal.aborted) {
+    while (this.#counted.size < this.#limits.concurrency && !this.#closing.signal.aborted) {
       const isRoutineDue = this.#begun % ROUTINE_EVERY === 0 && this.#readyRoutine.size > 0;
       const queue = isRoutineDue || this.#ready.size === 0 ? this.#readyRoutine : this.#ready;
       const [query] = queue;

@@ -18,7 +18,7 @@ import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import type { State } from '../cluster/state/state.js';
 import type { Backends, CloseMode, BackendStats } from './backends/backend.js';
-import { signalsNote, StoppingContainers } from './container-life.js';
+import { signalsNote, StopSignals } from './container-life.js';
 import { openRunFile, type RunDirectory } from './run-files.js';
 import { type PolicyCall, Evaluation } from './evaluation.js';
 import { type ObjectLimits, ObservedObjects, type ObjectStats } from './observed-objects.js';
@@ -97,7 +97,7 @@ export class Registrator {
       objects,
       log,
       onChange: (kind, id, object) => this.#onChange(kind, id, object),
-      stopping: new StoppingContainers(directory && openRunFile(directory, 'signals', signalsNote, log)),
+      stopping: new StopSignals(directory && openRunFile(directory, 'signals', signalsNote, log)),
       ...(limits ? { limits } : {}),
     });
     const started = Promise.race([this.ready, sleep(START_MS, this.#closing.signal)]);

@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { ContainerSpec } from '../../src/docker/own-containers.js';
+import type { OwnContainerSpec } from '../../src/docker/own-containers.js';
 import type { PackedImage } from '../../src/docker/own-image.js';
 
 /**
@@ -26,7 +26,7 @@ export const packedImage: PackedImage = {
 };
 
 /** A container of the plugin. */
-export const roleSpec: ContainerSpec = {
+export const roleSpec: OwnContainerSpec = {
   name: 'role',
   command: ['role'],
   labels: {},

@@ -7,7 +7,7 @@ import type { AdminApi } from '../../src/admin/router.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { createSender } from '../../src/cli/admin-client.js';
 import { adminClientOf } from '../../src/cli/clients.js';
-import { createEngine } from '../../src/cli/engine-client.js';
+import { createEngineClient } from '../../src/cli/engine-client.js';
 import { askSocket, type SocketRequest } from '../../src/cli/socket-request.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
@@ -180,7 +180,7 @@ it("follows the group and the mode of Docker's socket", async () => {
 });
 
 it('answers only while the engine is known to have no authorization plugin', async () => {
-  const engine = createEngine(`unix://${engineSocket}`);
+  const engine = createEngineClient(`unix://${engineSocket}`);
   const client = adminClientOf(
     createSender({
       socketPath,

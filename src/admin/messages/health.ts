@@ -1,6 +1,6 @@
 import type { OlderRole } from '../../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../../docker/event-stream.js';
-import type { ImageState } from '../../docker/own-image.js';
+import type { OwnImageState } from '../../docker/own-image.js';
 import type { ContainerProblem } from '../../cluster/state/records.js';
 import type { CacheStart } from '../../cluster/state/record-cache.js';
 import type { Repair } from '../../volumes/upkeep/repair-log.js';
@@ -33,7 +33,7 @@ export interface HealthReport {
   /** No container of a volume can start until `state` is `ready`. */
   readonly image?: {
     readonly current: string;
-    readonly state?: ImageState;
+    readonly state?: OwnImageState;
     readonly older: readonly OlderRole[];
   };
   readonly observed?: ObservedMessage;

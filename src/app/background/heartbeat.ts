@@ -131,10 +131,10 @@ export class Heartbeat {
       requestId: 'node',
     };
     // If etcd does not answer, the lease expires by itself.
-    await this.#signOff(ctx).catch(() => undefined);
+    await this.#endHeartbeat(ctx).catch(() => undefined);
   }
 
-  async #signOff(ctx: Ctx): Promise<void> {
+  async #endHeartbeat(ctx: Ctx): Promise<void> {
     await this.#cloneLease?.revoke(ctx);
     const former = this.#lease;
     if (this.#options.isInUse()) {

@@ -11,7 +11,7 @@ import { EtcdTasks } from './etcd-tasks.js';
 import { findLostAddress } from './lost-address.js';
 import { openMetricsPort } from './metrics-port.js';
 import { PACE, type Pace } from './pace.js';
-import { type Metrics, type Reporter, type ReporterDeps, startReporter } from './reporter.js';
+import { type MetricsText, type Reporter, type ReporterDeps, startReporter } from './reporter.js';
 import type { Suspensions } from '../../operations/suspension/suspensions.js';
 import type { SyslogTask } from './syslog.js';
 import { type Task, TaskResults } from './task-results.js';
@@ -32,7 +32,7 @@ export interface Maintenance {
   health(): HealthReport;
   /** Returns the state of the registrator, or null until it runs. */
   registry(): RegistryMessage | null;
-  metrics(): Promise<Metrics>;
+  metrics(): Promise<MetricsText>;
   /** Writes the record of this host now. Never rejects, and waits only briefly for etcd. */
   publishNode(): Promise<void>;
   /** Resolves when all tasks have ended after the signal has aborted, and closes shared state. */
@@ -51,7 +51,7 @@ export interface StartedMaintenance extends Maintenance {
 export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMaintenance {
   const { cache, engine, identity, pace = PACE, shared, upkeep } = deps;
   const results = new TaskResults(ctx);
-  const isIdle = () => reporter.hearsEvents() && upkeep.changes.quietMs() > pace.idleAfterMs;
+  const isIdle = () => reporter.isEventStreamConnected() && upkeep.changes.quietMs() > pace.idleAfterMs;
   const etcd = new EtcdTasks({ engine, shared, identity, results, intervals: pace.repairs, isIdle });
   const reporter: Reporter = startReporter(ctx, deps, {
     isHealthy: () => Object.keys(problemsOf(deps, results)).length === 0,

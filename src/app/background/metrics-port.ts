@@ -6,7 +6,7 @@ import { AppError } from '../../errors.js';
 import { listenBounded } from '../../lib/bounded-listener.js';
 import { reuseFor } from '../../lib/reuse.js';
 import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
-import type { Metrics } from './reporter.js';
+import type { MetricsText } from './reporter.js';
 
 const REQUESTS_PER_SECOND = 5;
 /** The metrics of many volumes are expensive to collect, so callers must not decide how often that happens. */
@@ -19,7 +19,7 @@ const REUSE_MS = 2000;
 export async function openMetricsPort(
   ctx: Ctx,
   address: ListenAddress,
-  read: () => Promise<Metrics>,
+  read: () => Promise<MetricsText>,
 ): Promise<void> {
   const server = createServer(answerOnce(createAnswer(ctx, read)));
   const room = new WaitingRoom(server, { admissionsPerSecond: REQUESTS_PER_SECOND });
@@ -40,7 +40,7 @@ export async function openMetricsPort(
   else ctx.signal.addEventListener('abort', close);
 }
 
-function createAnswer({ log }: Ctx, read: () => Promise<Metrics>): RequestListener {
+function createAnswer({ log }: Ctx, read: () => Promise<MetricsText>): RequestListener {
   const collect = reuseFor(REUSE_MS, async () => {
     try {
       const { contentType, text } = await read();

@@ -74,7 +74,7 @@ export interface ReporterCallbacks {
 }
 
 /** Metrics in the format of Prometheus. */
-export interface Metrics {
+export interface MetricsText {
   readonly contentType: string;
   readonly text: string;
 }
@@ -89,10 +89,10 @@ export interface Reporter {
   /** Returns true while the heartbeat of this host may have expired. */
   readonly isCutOff: () => boolean;
   /** Returns true while the stream of Docker's events is connected. */
-  hearsEvents(): boolean;
+  isEventStreamConnected(): boolean;
   /** Returns the state of the registrator, or null until it runs. */
   registry(): RegistryMessage | null;
-  metrics(): Promise<Metrics>;
+  metrics(): Promise<MetricsText>;
   close(): Promise<void>;
 }
 
@@ -134,7 +134,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
     reportVolumes: followVolumes(deps, node),
     publishNode: () => Promise.race([node.refresh(), sleep(PUBLISH_MS)]),
     isCutOff: () => node.isLost,
-    hearsEvents: () => stream.stats().connected,
+    isEventStreamConnected: () => stream.stats().connected,
     registry: () => registrator.stats(),
     metrics: async () => ({
       contentType: metrics.contentType,

@@ -78,9 +78,9 @@ export interface SyslogDeps {
   readonly file: string;
 }
 
-const MOST_WAITING_CHARS = 16 * 2 ** 20;
+const MAX_WAITING_CHARS = 16 * 2 ** 20;
 /** The maximum number of containers whose position is kept, including removed ones. */
-const MOST_POSITIONS = 10_000;
+const MAX_POSITIONS = 10_000;
 const SAVE_MS = 5000;
 /** A line reaches the queue within this time. */
 const READ_MS = 60_000;
@@ -96,7 +96,7 @@ export class SyslogSender {
   /**
    * Container ID -> time of the last line that was sent or dropped. The most recently active container is last.
    */
-  readonly #positions = new RecentMap<string, string>(MOST_POSITIONS);
+  readonly #positions = new RecentMap<string, string>(MAX_POSITIONS);
   /** Logs without a position are read from this time, in seconds since 1970. */
   #since = 0;
   readonly #startedAt = performance.now();
@@ -139,7 +139,7 @@ export class SyslogSender {
     for await (const line of followLogs(ask, query, signal)) {
       this.#waiting.push(line);
       this.#waitingChars += sizeOf(line);
-      while (this.#waitingChars > MOST_WAITING_CHARS) {
+      while (this.#waitingChars > MAX_WAITING_CHARS) {
         this.#finishFirst();
         this.#lost += 1;
       }
@@ -256,7 +256,7 @@ export class SyslogSender {
 function unlessExcluded(ask: AskEngine, signal: AbortSignal): LogQuery['isWanted'] {
   const isOff = (object: unknown) => labelsOf(object)[SYSLOG_LABEL] === 'off';
   /** By the ID of the container. */
-  const inherits = new RecentMap<unknown, boolean>(MOST_POSITIONS);
+  const inherits = new RecentMap<unknown, boolean>(MAX_POSITIONS);
   return async (container) => {
     if (!isOff(container)) return true;
     const { Id, Image, ImageID } = container;

@@ -111,7 +111,7 @@ export class VolumeTasks {
   async #checkDevices(): Promise<void> {
     const { upkeep } = this.#deps;
     // Without Docker's events, changes can be missed, so treat everything as changed.
-    if (!this.#options.reporter.hearsEvents()) upkeep.changes.noteAll();
+    if (!this.#options.reporter.isEventStreamConnected()) upkeep.changes.noteAll();
     await upkeep.unmountStoppingDevices(this.#ctx);
   }
 

@@ -10,8 +10,8 @@ export interface Overview {
   readonly version: string;
   readonly layout: Layout;
   readonly findings: readonly Finding[];
-  readonly hosts: readonly HostView[];
-  readonly cephPools: readonly PoolView[];
+  readonly hosts: readonly HostCard[];
+  readonly cephPools: readonly PoolUsage[];
   readonly volumes: readonly VolumeRow[];
   readonly trash: readonly DeletedVolumeView[];
   /** This and the next are null while etcd does not answer. */
@@ -50,7 +50,7 @@ export interface VolumeAction {
 
 /** One kind of entries in the timeline of a volume. */
 export interface HistorySource {
-  /** Their name in the plural. GET /api/THINGS?volume=NAME answers with a `History`. */
+  /** Their name in the plural. GET /api/THINGS?volume=NAME answers with a `VolumeHistory`. */
   readonly things: string;
   /** Comes before the name of an entry. */
   readonly label: string;
@@ -75,20 +75,20 @@ export const AGE = '{age}';
 export type Tone = 'good' | 'warn' | 'bad' | 'busy';
 
 /** A host. Its volumes are those with its ID in `status.node`. */
-export interface HostView {
+export interface HostCard {
   readonly id: string;
   readonly name: string;
   readonly isSelf: boolean;
   readonly isWell: boolean;
   /** For example `unavailable 3 min, drained`. */
   readonly state: string;
-  readonly pools: readonly PoolView[];
+  readonly pools: readonly PoolUsage[];
   /** The named volumes of Docker's own driver; null: unknown. */
   readonly localVolumes: readonly string[] | null;
 }
 
 /** A pool. Both numbers are 0 if they are unknown. */
-export interface PoolView {
+export interface PoolUsage {
   readonly name: string;
   readonly sizeBytes: number;
   readonly freeBytes: number;
@@ -156,7 +156,7 @@ export interface OperationRow extends OperationMessage {
 export type EventRows = readonly (readonly string[])[];
 
 /** See `HistorySource`. */
-export interface History {
+export interface VolumeHistory {
   readonly points: readonly PointInTime[];
   /** Why some may be missing. */
   readonly problems: readonly string[];

@@ -6,11 +6,11 @@ import { type AdminClient, getIfAnswered, type PlainPath } from '../clients.js';
 import { namesOfNodes, shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
 import type { ServiceViews } from '../service-views.js';
-import { spaceOf } from '../status/ceph-findings.js';
+import { cephSpaceOf } from '../status/ceph-findings.js';
 import { findingsOf } from '../status/cluster-findings.js';
 import { readStatus } from '../status/documents.js';
 import type { ReadSlow, Status } from '../status/finding.js';
-import type { HostView, Layout, Overview, ProjectRow, VolumeNotes, VolumeRow } from './messages.js';
+import type { HostCard, Layout, Overview, ProjectRow, VolumeNotes, VolumeRow } from './messages.js';
 import type { DashboardPart, OverviewPart, ProjectText } from './part.js';
 import { keepRecent, shareCalls } from './shared-calls.js';
 
@@ -75,7 +75,7 @@ function overviewOf(sources: Sources, layout: Layout): Overview {
     layout,
     findings: findingsOf(sources),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
-    cephPools: (ceph?.pools ?? []).map((pool) => ({ name: pool.name, ...spaceOf(pool) })),
+    cephPools: (ceph?.pools ?? []).map((pool) => ({ name: pool.name, ...cephSpaceOf(pool) })),
     volumes: volumesOf(sources).sort(byName),
     trash: trash?.volumes ?? [],
     projects: projectsOf(sources, nameOf),
@@ -90,7 +90,7 @@ function byName(one: { readonly name: string }, other: { readonly name: string }
   return collator.compare(one.name, other.name);
 }
 
-function hostOf(node: NodeMessage, name: string, inventory: Sources['inventory']): HostView {
+function hostOf(node: NodeMessage, name: string, inventory: Sources['inventory']): HostCard {
   const reported = inventory?.hosts.find((one) => one.node === node.id);
   return {
     id: node.id,

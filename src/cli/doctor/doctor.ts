@@ -16,7 +16,7 @@ import {
 import {
   checkAdminSocket,
   checkMember,
-  checkNeighbours,
+  checkOtherHosts,
   checkPlugin,
   checkPluginNames,
   checkPools,
@@ -53,7 +53,7 @@ async function runChecks(context: CommandContext): Promise<readonly Check[]> {
           ...(await checkMember(admin)),
           ...(await checkPools(admin)),
           ...(await checkVolumes(admin)),
-          ...(await checkNeighbours(admin)),
+          ...(await checkOtherHosts(admin)),
         ]
       : []),
   ];

@@ -1,7 +1,7 @@
 /** Checks the Docker engine. */
 import { isOlder } from '../../docker/engine-api.js';
 import type { RemapFacts } from '../../docker/user-remap.js';
-import type { Engine } from '../clients.js';
+import type { EngineClient } from '../clients.js';
 import { notListening } from '../socket-request.js';
 import { type Check, fail, ok, warn } from '../../dataplane/host-checks/check.js';
 import { checkUserRemap } from './user-remap.js';
@@ -15,7 +15,7 @@ export interface EngineFacts extends RemapFacts {
 }
 
 /** Checks that the engine answers, and that it can run the plugin. */
-export async function checkEngine(engine: Engine): Promise<Check[]> {
+export async function checkEngine(engine: EngineClient): Promise<Check[]> {
   try {
     const info = (await engine.ask('/info')) as EngineFacts;
     return [...judgeEngine(engine.endpoint, info), ...(await checkUserRemap(info))];
@@ -56,7 +56,7 @@ function judgeKind({
 }
 
 /** Explains why a request to the engine has failed. */
-export function explainEngine({ endpoint, socketPath }: Engine, reason: NodeJS.ErrnoException): Check {
+export function explainEngine({ endpoint, socketPath }: EngineClient, reason: NodeJS.ErrnoException): Check {
   const { code = '', message } = reason;
   if (socketPath === null) {
     const means = 'that engine is on another host, but this command checks this host';

@@ -102,7 +102,7 @@ export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Che
  * Checks the other hosts of the cluster. The plugin contacts them, because it has the certificates. Empty if there are no other
  * hosts, or if the plugin does not answer: the check of the admin socket reports that.
  */
-export async function checkNeighbours(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
+export async function checkOtherHosts(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answers = Promise.all([
     admin.get('/v1/cluster/neighbours'),
     admin.get('/v1/nodes').catch(() => null),

@@ -4,7 +4,7 @@ import { basename } from 'node:path';
 import { attempt } from '../../lib/attempt.js';
 import { isOwnContainer, ROLE_LABEL } from '../../docker/container-labels.js';
 import { few } from '../../lib/text.js';
-import type { Engine } from '../clients.js';
+import type { EngineClient } from '../clients.js';
 import { count } from '../output/table.js';
 import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 import { readDirectoryOrEmpty, readFileOrEmpty } from '../../dataplane/host-checks/system-files.js';
@@ -24,7 +24,7 @@ export interface Listener {
  * @param settings the settings of the plugin
  */
 export async function checkPorts(
-  engine: Engine,
+  engine: EngineClient,
   settings: ReadonlyMap<string, string>,
   isRoot = true,
 ): Promise<Check[]> {
@@ -160,7 +160,7 @@ export function isInContainer(cgroup: string, containers: ReadonlySet<string>): 
   return [...cgroup.matchAll(/[0-9a-f]{64}/g)].some(([id]) => containers.has(id));
 }
 
-async function ourContainers(engine: Engine): Promise<ReadonlySet<string>> {
+async function ourContainers(engine: EngineClient): Promise<ReadonlySet<string>> {
   const filters = encodeURIComponent(JSON.stringify({ label: [ROLE_LABEL] }));
   const found = await engine.ask(`/containers/json?all=1&filters=${filters}`);
   return new Set((found as readonly { readonly Id: string }[]).filter(isOwnContainer).map(({ Id }) => Id));

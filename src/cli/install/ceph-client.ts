@@ -54,7 +54,8 @@ export async function installCephClient(places: CephClientPlaces): Promise<strin
   const directory = path.join(root, cephClientDirectory(description.reference));
   const source = named ?? path.join(folder, '../..', description.file);
   const isInstalled = await hasLayer(path.join(directory, 'image.tar.gz'), description);
-  if (named === undefined && !isInstalled && !(await isFile(source))) return rejectLoss(places, source);
+  if (named === undefined && !isInstalled && !(await isFile(source)))
+    return rejectIfClientIsNeeded(places, source);
   if (!isInstalled) await copyClient(source, directory, description);
   await place(path.join(folder, 'ceph-image.json'), path.join(directory, 'image.json'));
   return directory;
@@ -77,7 +78,7 @@ async function hasClient({ root, isRunning }: CephClientPlaces): Promise<boolean
 /**
  * Rejects an upgrade that would leave this host without a Ceph client, because the plugin could then not mount its Ceph volumes.
  */
-async function rejectLoss(places: CephClientPlaces, source: string): Promise<null> {
+async function rejectIfClientIsNeeded(places: CephClientPlaces, source: string): Promise<null> {
   if (!(await hasClient(places))) return null;
   throw new Failure(
     exitCodes.failed,

@@ -42,13 +42,13 @@ export interface Space {
 }
 
 /** Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if none does. */
-export function spaceOf({ hosts }: CephPoolView): Space {
+export function cephSpaceOf({ hosts }: CephPoolView): Space {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
   return { sizeBytes, freeBytes };
 }
 
 function* spaceFindings(pool: CephPoolView): Generator<Finding> {
-  const { sizeBytes, freeBytes } = spaceOf(pool);
+  const { sizeBytes, freeBytes } = cephSpaceOf(pool);
   if (sizeBytes - freeBytes <= NEARLY_FULL * sizeBytes) return;
   yield wrong(
     `Ceph pool ${pool.name}`,

@@ -7,7 +7,7 @@ import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
-import { type Space, spaceOf } from './ceph-findings.js';
+import { type Space, cephSpaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { readStatus } from './documents.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
@@ -105,7 +105,7 @@ function blocks(findings: readonly Finding[]): string {
     .join('');
 }
 
-const MOST_HOSTS = 10;
+const MAX_HOSTS = 10;
 
 /** For example `2 alive: a (this host), b; 1 unavailable: c`. */
 function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
@@ -113,7 +113,7 @@ function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
   return Array.from(new Set(nodes.map(shownState)), (state) => {
     const found = nodes.filter((node) => shownState(node) === state);
     const names = found.map(({ id, self }) => (self ? `${nameOf(id)} (this host)` : nameOf(id)));
-    return `${String(found.length)} ${state}: ${few(names, MOST_HOSTS)}`;
+    return `${String(found.length)} ${state}: ${few(names, MAX_HOSTS)}`;
   }).join('; ');
 }
 
@@ -185,7 +185,7 @@ function poolTable({ ceph, nodes: { nodes }, volumes: { volumes } }: Documents, 
     return [node === '' ? '(Ceph)' : nameOf(node), pool, ...space, String(stored.length), size(totalSize)];
   };
   const rows = [
-    ...(ceph?.pools ?? []).map((pool) => row('', pool.name, spaceOf(pool))),
+    ...(ceph?.pools ?? []).map((pool) => row('', pool.name, cephSpaceOf(pool))),
     ...nodes.flatMap(({ id, pools }) => Object.entries(pools).map(([pool, space]) => row(id, pool, space))),
   ];
   return rows.length === 0 ? '' : table(['HOST', 'POOL', 'USED', 'FREE', 'VOLUMES', 'PROVISIONED'], rows);

@@ -20,7 +20,7 @@ export function* observationFindings({ observed }: HealthMessage): Generator<Fin
     yield* [...registratorFindings(registrator), ...unregisteredFindings(registrator)];
 }
 
-const MOST_PROBLEMS = 5;
+const MAX_PROBLEMS = 5;
 
 /** Reports what is not registered. These are mostly notes, because a mistake of one container is no fault of the host. */
 function* unregisteredFindings({ problems: all }: RegistryMessage): Generator<Finding> {
@@ -35,12 +35,12 @@ function* unregisteredFindings({ problems: all }: RegistryMessage): Generator<Fi
     );
   const problems = all.filter((problem) => problem !== ofConsul);
   const found = problems.filter(({ expected, inPolicyStatus }) => !expected && inPolicyStatus !== true);
-  for (const { object, problem } of found.slice(0, MOST_PROBLEMS))
+  for (const { object, problem } of found.slice(0, MAX_PROBLEMS))
     yield note('registrator', `${object}: ${problem}`);
-  if (found.length > MOST_PROBLEMS)
+  if (found.length > MAX_PROBLEMS)
     yield note(
       'registrator',
-      count(found.length - MOST_PROBLEMS, 'more problem'),
+      count(found.length - MAX_PROBLEMS, 'more problem'),
       'list them: sudo curl -s --unix-socket /run/openebs/admin.sock http://x/v1/registry',
     );
 }

@@ -26,7 +26,7 @@ export interface ListedHost {
 }
 
 /** One way to find hosts. `createBoundedDiscovery` turns it into a `Discovery`. */
-export interface Search {
+export interface PeerSearch {
   /** The name in messages, such as `dns:example.org`. */
   readonly name: string;
   /** What the user can do if the search does not answer in time. */
@@ -38,9 +38,9 @@ export interface Search {
 /** The maximum number of hosts that a search returns, and its time limit. */
 export const findLimits = { peers: 64, ms: 5_000 } as const;
 
-/** Turns any `Search` into a `Discovery`: limits its time and its number of hosts, removes duplicates, translates errors. */
+/** Turns any `PeerSearch` into a `Discovery`: limits its time and its number of hosts, removes duplicates, translates errors. */
 export function createBoundedDiscovery(
-  { name, remedy, find }: Search,
+  { name, remedy, find }: PeerSearch,
   limitMs: number = findLimits.ms,
 ): Discovery {
   return {

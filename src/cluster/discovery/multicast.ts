@@ -8,7 +8,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import { findLimits, formatAddress, isPort, type Search } from './discovery.js';
+import { findLimits, formatAddress, isPort, type PeerSearch } from './discovery.js';
 import type { Address } from '../link/link.js';
 import { NONCE_BYTES, clusterDigest, encode, decodeDatagram } from './datagram.js';
 
@@ -29,7 +29,7 @@ const PAUSES_MS = [200, 400, 900];
 const REMEDY = 'name the hosts with --discovery static:HOST,...';
 
 /** Creates a search that asks all networks of this host. */
-export function createMulticastSearch(options: MulticastOptions): Search {
+export function createMulticastSearch(options: MulticastOptions): PeerSearch {
   const name = `multicast:${options.group}:${String(options.port)}`;
   return { name, remedy: REMEDY, find: (ctx) => search(ctx, options) };
 }

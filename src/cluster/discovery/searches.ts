@@ -7,7 +7,7 @@ import type { EngineSwarm, SwarmNode } from '../../docker/swarm.js';
 import { AppError } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { createPluginClient } from '../../lib/plugin-client.js';
-import { findLimits, isPort, readAddress, readHost, readIp, type Search } from './discovery.js';
+import { findLimits, isPort, readAddress, readHost, readIp, type PeerSearch } from './discovery.js';
 import type { Address } from '../link/link.js';
 
 /** Timeout of one try. Leaves time for two tries at one name server, and for a second name server. */
@@ -24,7 +24,7 @@ const REMEDY =
 export function createDnsSearch(
   name: string,
   resolver: Pick<Resolver, 'resolveSrv'> = new Resolver({ timeout: TRY_MS, tries: 2 }),
-): Search {
+): PeerSearch {
   return {
     name: `dns:${name}`,
     remedy: REMEDY,
@@ -53,7 +53,7 @@ function addressOf({ name, port }: SrvRecord): Address[] {
 }
 
 /** Creates a search that lists the nodes of this host's swarm, the ready ones first. */
-export function createSwarmSearch(swarm: EngineSwarm, port: number): Search {
+export function createSwarmSearch(swarm: EngineSwarm, port: number): PeerSearch {
   return {
     name: 'swarm',
     remedy:
@@ -101,7 +101,7 @@ const answer = z.object({
 });
 
 /** Creates a search that asks a program of the user. */
-export function createExternalSearch(options: ExternalOptions): Search {
+export function createExternalSearch(options: ExternalOptions): PeerSearch {
   const { path, socketPath, fingerprint, defaultPort } = options;
   const plugin = createPluginClient({ socketPath, implementing: 'openebs.discovery' });
   return {

@@ -10,7 +10,7 @@ import {
   findLimits,
   readAddress,
   readName,
-  type Search,
+  type PeerSearch,
   type ListedHost,
 } from './discovery.js';
 import { createDnsSearch, createExternalSearch, createSwarmSearch } from './searches.js';
@@ -114,9 +114,9 @@ export function createDiscovery(spec: DiscoverySpec, deps: DiscoveryDeps): Disco
   return createBoundedDiscovery(createSearch(spec, deps), deps.limitMs);
 }
 
-function createSearch(spec: DiscoverySpec, deps: DiscoveryDeps): Search {
+function createSearch(spec: DiscoverySpec, deps: DiscoveryDeps): PeerSearch {
   const { addresses, defaultPort, fingerprint, group = ownGroup, resolver, swarm } = deps;
-  const list = (hosts: readonly ListedHost[]): Search => ({
+  const list = (hosts: readonly ListedHost[]): PeerSearch => ({
     name: spec.kind,
     remedy: 'try again',
     find: () => Promise.resolve(hosts.map(({ host, port }) => ({ host, port: port ?? defaultPort }))),

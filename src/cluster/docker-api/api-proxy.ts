@@ -57,7 +57,7 @@ export interface HostResults<Value> extends Pick<HostAnswers, 'missing'> {
 }
 
 /** Which hosts `askAll` queries, and how long it waits. */
-export interface Asking {
+export interface AskOptions {
   /** Default: all hosts. */
   readonly hosts?: readonly EngineHost[];
   /** Also wait for hosts that are busy. This is for calls that would fail without their answer. */
@@ -69,7 +69,7 @@ interface Connection {
   readonly engine: HttpDockerClient;
 }
 
-interface Silence {
+interface RecentFailure {
   readonly reason: string;
   /**
    * True if the failed call had the long timeout. If it had not, a call with the long timeout tries the host again.
@@ -86,7 +86,7 @@ const VERSIONS_MS = 60_000;
 /**
  * How long calls skip a host that did not answer. A command makes several calls, and only the first one should wait.
  */
-const SILENT_MS = 5000;
+const SKIP_HOST_MS = 5000;
 
 /**
  * Keeps a connection to an engine open between requests. Opening one to another host costs both hosts milliseconds of processor time.
@@ -121,7 +121,7 @@ export class ApiProxy {
   readonly #versions = new Map<string, { readonly until: number; readonly found: Promise<ApiVersions> }>();
 
   /** The hosts that did not answer, by node. */
-  readonly #silent = new Map<string, Silence>();
+  readonly #silent = new Map<string, RecentFailure>();
   readonly #busyMs: number;
 
   constructor(deps: ApiProxyDeps) {
@@ -175,7 +175,7 @@ export class ApiProxy {
   async askAll(
     ctx: Ctx,
     request: EngineRequest | ((host: EngineHost) => EngineRequest),
-    { hosts = this.hosts(), waitsIfBusy = false }: Asking = {},
+    { hosts = this.hosts(), waitsIfBusy = false }: AskOptions = {},
   ): Promise<HostAnswers> {
     const requestFor = typeof request === 'function' ? request : () => request;
     // `docker ps --size` reads all files of each container.
@@ -198,7 +198,7 @@ export class ApiProxy {
           const late = `host ${host.name} did not answer within ${String(timeoutMs / 1000)} s`;
           const reason = limited.signal.aborted ? late : AppError.from(cause).message;
           if (!ctx.signal.aborted)
-            this.#silent.set(host.node, { reason, waitsIfBusy, until: performance.now() + SILENT_MS });
+            this.#silent.set(host.node, { reason, waitsIfBusy, until: performance.now() + SKIP_HOST_MS });
           return { host, reason };
         }
       }),
@@ -230,7 +230,7 @@ export class ApiProxy {
     ctx: Ctx,
     collection: Of,
     reference: string,
-    asking?: Asking,
+    asking?: AskOptions,
   ): Promise<HostResults<Inspection<Of>>> {
     const request = { path: inspectionPathOf(collection, reference), version: '' };
     const { found, missing } = await this.askAll(ctx, request, asking);
@@ -249,7 +249,7 @@ export class ApiProxy {
     ctx: Ctx,
     collection: Of,
     filters?: Filters,
-    asking?: Asking,
+    asking?: AskOptions,
   ): Promise<HostResults<Summary<Of>[]>> {
     const { path, query } = listRequestOf(collection, filters);
     const request = { path: `${path}?${new URLSearchParams(query).toString()}`, version: '' };

@@ -7,7 +7,7 @@ import { isOwnContainer } from '../../docker/container-labels.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { type ApiProxy, ANSWER_TIMEOUT_MS } from './api-proxy.js';
-import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
+import { type RequestFilters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, displayNames, refusalIn } from './listed.js';
 import { type Lookup, type ObjectLocation, placeholderId } from './lookup.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
@@ -80,7 +80,7 @@ async function withImageIds(ctx: Ctx, proxy: ApiProxy, images: readonly string[]
 /**
  * Removes the parts of the filters that no engine knows: the host label, and the host in `web@node-2`. Returns null if nothing on this host can match.
  */
-function filtersFor({ name: host }: EngineHost, filters: Filters): Filters | null {
+function filtersFor({ name: host }: EngineHost, filters: RequestFilters): RequestFilters | null {
   const labels = labelFiltersFor(host, filters);
   if (labels === null) return null;
   const changes: Record<string, readonly string[] | undefined> = { ...labels };
@@ -103,7 +103,7 @@ interface Period {
 }
 
 /** Converts the filters `since` and `before` to times. Returns null if one names a container that does not exist. */
-async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Promise<Period | null> {
+async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: RequestFilters): Promise<Period | null> {
   const timesOf = (references: readonly string[] = []) =>
     Promise.all(
       references.map(async (reference) => {

@@ -23,7 +23,7 @@ interface EventDeps {
   readonly proxy: Pick<ApiProxy, 'hosts' | 'own' | 'stream'>;
 }
 
-interface Merging extends EventDeps {
+interface MergeContext extends EventDeps {
   readonly request: ApiRequest;
   readonly response: ServerResponse;
   /** Seconds since 1970. A host that connects later starts here. */
@@ -56,7 +56,7 @@ function eventsSince({ query, version }: ApiRequest, since: string | null) {
 }
 
 /** Sends the past events of all hosts, sorted by time. */
-async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
+async function sendPast(ctx: Ctx, merging: MergeContext, first: IncomingMessage): Promise<void> {
   const { proxy, request, response } = merging;
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const lists = proxy.hosts().map(async (host) => {
@@ -80,7 +80,7 @@ async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Pro
 }
 
 /** Follows the events of all hosts, including new hosts and those that were unavailable. */
-async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
+async function followAll(ctx: Ctx, merging: MergeContext, first: IncomingMessage): Promise<void> {
   const { proxy, request } = merging;
   const isEndless = !request.query.has('until');
   const following = new Map<string, Promise<void>>();
@@ -98,12 +98,12 @@ async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Pr
 
 /** The events of one host. */
 class EventSource {
-  readonly #merging: Merging;
+  readonly #merging: MergeContext;
   readonly #host: EngineHost;
   readonly #sent = new RecentMap<string, true>(REMEMBERED);
   #since: string;
 
-  constructor(merging: Merging, host: EngineHost) {
+  constructor(merging: MergeContext, host: EngineHost) {
     this.#merging = merging;
     this.#host = host;
     this.#since = merging.since;
@@ -153,7 +153,7 @@ class EventSource {
 const HOST_ATTRIBUTE = /(?<=[{,])"openebs\.host":"[^"\\]*(?:\\.[^"\\]*)*"/;
 
 /** Adds the host, and remembers which containers it has. */
-function withHost({ lookup }: Merging, host: EngineHost, line: string): string {
+function withHost({ lookup }: MergeContext, host: EngineHost, line: string): string {
   const id = /"Type":"container".*?"ID":"([0-9a-f]{64})"/.exec(line)?.[1];
   if (id !== undefined) lookup.remember(id, host);
   const attribute = `"openebs.host":${JSON.stringify(host.name)}`;

@@ -36,7 +36,7 @@ interface Source {
   readonly image: Image;
 }
 
-interface Way {
+interface CopyRoute {
   readonly source: Source;
   readonly to: EngineHost;
 }
@@ -103,7 +103,12 @@ export class Images {
   }
 
   /** Returns the name or ID of the image on its new host. */
-  async #copyOrOffer(ctx: Ctx, name: string, { source, to }: Way, showsProgress: boolean): Promise<string> {
+  async #copyOrOffer(
+    ctx: Ctx,
+    name: string,
+    { source, to }: CopyRoute,
+    showsProgress: boolean,
+  ): Promise<string> {
     const image = normalize(name);
     const hasTag = source.image.RepoTags.map(normalize).includes(image);
     // An image archive does not keep the digest, so an image without a matching tag is copied by its ID.
@@ -274,7 +279,7 @@ function notNewer(name: string, here: Source, there: Source): string {
   );
 }
 
-function otherArchitecture(name: string, { source, to }: Way, architecture: string): string {
+function otherArchitecture(name: string, { source, to }: CopyRoute, architecture: string): string {
   return (
     `image ${name} on host ${source.host.name} is for ${source.image.Architecture}, but host ${to.name} needs ${architecture}: ` +
     `pull or build it there, with "docker --context ${to.name}"`

@@ -36,7 +36,7 @@ export interface ObjectLocation {
 /** How well an object matches what was asked for. Lower is better. */
 const FULL_ID = 0;
 const NAME = 1;
-const BEGINNING = 2;
+const ID_PREFIX = 2;
 
 interface Match {
   readonly host: EngineHost;
@@ -47,7 +47,7 @@ interface Match {
   readonly isUnavailable?: boolean;
 }
 
-interface Findings {
+interface SearchResult {
   readonly matches: readonly Match[];
   /** The hosts that did not answer, and whose answer could change the result. */
   readonly needed: readonly EngineHost[];
@@ -154,7 +154,7 @@ export class Lookup {
     search: ObjectQuery,
     own: Match | null,
     waitsIfBusy: boolean,
-  ): Promise<Findings> {
+  ): Promise<SearchResult> {
     const { proxy } = this.#deps;
     const { collection, reference, version = '', isRemoval = false } = search;
     const hosts = proxy.hosts().filter(({ peer }) => peer !== null);
@@ -171,7 +171,7 @@ export class Lookup {
     if (collection === 'containers') return { matches, needed: [] };
     const guessed = collection === 'exec' ? this.#guessExec(missing) : [];
     if (guessed.length > 0) return { matches: [...matches, ...guessed], needed: [] };
-    if (isClear(own ? [own, ...matches] : matches, search)) return { matches, needed: [] };
+    if (isConclusive(own ? [own, ...matches] : matches, search)) return { matches, needed: [] };
     const silent = missing.map(({ host }) => host);
     return { matches, needed: silent.filter((host) => isRemoval || !proxy.isUnavailable(host)) };
   }
@@ -187,7 +187,7 @@ export class Lookup {
   #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
     const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.proxy.isUnavailable(host));
     const [host] = this.#execNodes.flatMap((node) => slow.filter((one) => one.node === node));
-    return host ? [{ host, rank: BEGINNING }] : [];
+    return host ? [{ host, rank: ID_PREFIX }] : [];
   }
 
   /** Reads `web@node-2`. */
@@ -228,7 +228,7 @@ export class Lookup {
     }[collection];
     const ranks = (objects ?? []).flatMap(({ id, name }) => {
       if (id === reference) return [FULL_ID];
-      return name === reference ? [NAME] : id.startsWith(reference) ? [BEGINNING] : [];
+      return name === reference ? [NAME] : id.startsWith(reference) ? [ID_PREFIX] : [];
     });
     const isUnavailable = this.#deps.proxy.isUnavailable(host);
     return ranks.length === 0 ? null : { host, rank: Math.min(...ranks), isUnavailable };
@@ -259,7 +259,7 @@ export class Lookup {
 }
 
 /** True if the answers of further hosts would not change the result. */
-function isClear(matches: readonly Match[], { isRemoval = false }: ObjectQuery): boolean {
+function isConclusive(matches: readonly Match[], { isRemoval = false }: ObjectQuery): boolean {
   return matches.some(({ rank }) => rank === FULL_ID) || (matches.length > 0 && !isRemoval);
 }
 
@@ -276,7 +276,7 @@ function matchOf(
   const { Id, ID, Name, Scope } = asObject(parseJson(text));
   if (asText(Id ?? ID) === reference) return { host, rank: FULL_ID };
   if (collection === 'volumes') return { host, rank: NAME, isShared: Scope === 'global' };
-  return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : BEGINNING };
+  return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : ID_PREFIX };
 }
 
 /**

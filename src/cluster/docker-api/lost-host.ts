@@ -15,7 +15,7 @@ const END_OF_HEAD = '\r\n\r\n';
  * Sends the client an error if the connection to the engine breaks before the answer begins, or during the output of a process.
  * Call it before the two are connected, so that the client gets the error before its connection is closed.
  */
-export function nameLostHost(
+export function reportLostHost(
   { action, collection }: Pick<ApiRequest, 'action' | 'collection'>,
   { name }: EngineHost,
   client: Socket,

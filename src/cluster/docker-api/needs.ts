@@ -3,7 +3,7 @@ import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import {
-  containersOf,
+  usedContainersOf,
   GRAPHICS_CARD,
   networksOf,
   pathsOf,
@@ -42,7 +42,7 @@ export async function findNeeds(
   spec: ContainerSpec,
 ): Promise<Need[]> {
   const needs: Need[] = [];
-  for (const reference of containersOf(spec)) {
+  for (const reference of usedContainersOf(spec)) {
     const { host } = await lookup.find(ctx, { collection: 'containers', reference });
     needs.push({ hosts: [host], why: `it uses container ${reference}` });
   }
@@ -73,7 +73,7 @@ export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly Conta
   const paths = [...new Set(specs.flatMap(pathsOf))];
   const elsewhere: Need[] = [];
   for (const path of paths.filter((one) => one.startsWith('/'))) {
-    const hosts = await hostsInstead(ctx, deps, path);
+    const hosts = await otherHostsWithPath(ctx, deps, path);
     if (hosts.length > 0) elsewhere.push({ hosts, why: `${path} is there, and not on this host` });
   }
   if (elsewhere.length > 0) return elsewhere;
@@ -87,7 +87,11 @@ export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly Conta
 }
 
 /** The available hosts that have a path which this host lacks. */
-async function hostsInstead(ctx: Ctx, { proxy, filesOf }: NeedsDeps, path: string): Promise<EngineHost[]> {
+async function otherHostsWithPath(
+  ctx: Ctx,
+  { proxy, filesOf }: NeedsDeps,
+  path: string,
+): Promise<EngineHost[]> {
   const others = proxy.hosts().filter((host) => host.peer !== null && !proxy.isUnavailable(host));
   if (others.length === 0 || (await filesOf(proxy.own()).kindOf(ctx, path)) !== 'missing') return [];
   const having = others.map(async (host) => {

@@ -128,7 +128,8 @@ async function choose(
   const options = await findOptions(ctx, deps, wanted, ofProject);
   const { elsewhere, former, given, specs } = options;
   const choice =
-    (isSettled(options) ? null : await chooseByAllLabels(ctx, deps, options)) ?? chooseByData(deps, options);
+    (keepsFormerHost(options) ? null : await chooseByAllLabels(ctx, deps, options)) ??
+    chooseByData(deps, options);
   await rejectMissingPaths(
     ctx,
     deps,
@@ -167,7 +168,7 @@ async function findOptions(
   const ofFiles =
     given || isNamed
       ? []
-      : [...(await pathNeeds(ctx, deps, specs)), ...unforeseenNeeds(deps, wanted, found.flat())];
+      : [...(await pathNeeds(ctx, deps, specs)), ...unresolvedPathNeeds(deps, wanted, found.flat())];
   const needs = [...(given ? [given] : []), ...found.flat(), ...ofFiles];
   const possible = possibleHosts(deps.proxy.hosts(), wanted.name, needs);
   const elsewhere = ofFiles.find((need) => !has(need, deps.proxy.own()));
@@ -178,7 +179,11 @@ async function findOptions(
 /**
  * Keeps a project on this host if its Compose files have paths that the plugin cannot resolve. These paths are probably on this host, like the files. On another host, only half of the project would start.
  */
-function unforeseenNeeds({ proxy }: PlacementDeps, { forecast }: Successors, needs: readonly Need[]): Need[] {
+function unresolvedPathNeeds(
+  { proxy }: PlacementDeps,
+  { forecast }: Successors,
+  needs: readonly Need[],
+): Need[] {
   const own = proxy.own();
   if (!forecast.isUncertain || forecast.specs.length === 0 || !needs.every((need) => has(need, own)))
     return [];
@@ -190,7 +195,7 @@ function unforeseenNeeds({ proxy }: PlacementDeps, { forecast }: Successors, nee
 /**
  * True if the container already ran on this host with the same labels. The scheduler is then skipped: if it refused, an update tool could not recreate the container that it has removed.
  */
-function isSettled({ former, given }: Options): boolean {
+function keepsFormerHost({ former, given }: Options): boolean {
   return given !== null && former?.hasOtherLabels === false && has(given, former.host);
 }
 

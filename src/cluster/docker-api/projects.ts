@@ -37,13 +37,13 @@ interface NewObject {
   readonly at: number;
 }
 
-interface Finding {
+interface SearchResult {
   readonly host: EngineHost | null;
   /** Why a host that may have the project has not answered. */
   readonly uncertainty?: string;
 }
 
-interface Choosing {
+interface PendingChoice {
   /** The specs of the containers that are being created. */
   readonly specs: Set<ContainerSpec>;
   readonly choice: Promise<HostChoice>;
@@ -56,7 +56,7 @@ export type IsEmpty = (directory: string) => Promise<boolean>;
 
 type Choose = (specs: readonly ContainerSpec[]) => Promise<HostChoice>;
 
-const TOGETHER_MS = 200;
+const BATCH_MS = 200;
 const CHECKED_MS = 3000;
 const REMOVAL_MS = 60_000;
 /**
@@ -72,7 +72,7 @@ export class ProjectLocator {
   readonly #new = new Map<string, readonly NewObject[]>();
 
   /** The choice of a host for each new project, while its first containers are being created. */
-  readonly #choices = new Map<string, Choosing>();
+  readonly #choices = new Map<string, PendingChoice>();
 
   readonly #checks = new Map<string, Promise<void>>();
 
@@ -97,7 +97,7 @@ export class ProjectLocator {
     );
   }
 
-  async #search(ctx: Ctx, project: string, waitsIfBusy: boolean): Promise<Finding> {
+  async #search(ctx: Ctx, project: string, waitsIfBusy: boolean): Promise<SearchResult> {
     const label = [`${PROJECT_LABEL}=${project}`];
     const { found, missing } = await findMembers(ctx, this.#proxy, project, waitsIfBusy);
     const host = chooseOne(project, found);
@@ -117,7 +117,7 @@ export class ProjectLocator {
     if (reportedVolumes) return reportedVolumes;
     const isOld = (id: string) => !newBefore.includes(id) && !this.isNew(project, id);
     // Only objects on this host can be new. A volume with the same name on another host may contain data.
-    const binding = (having: Having) =>
+    const binding = (having: ObjectsByHost) =>
       having.filter(({ host, ids }) => host.peer !== null || ids.some(isOld));
     const rest = chooseOne(project, binding(volumes.found)) ?? chooseOne(project, binding(networks.found));
     // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
@@ -130,7 +130,11 @@ export class ProjectLocator {
    * Searches the last reports of the hosts that did not answer. If one lists the project, the result is uncertain.
    * @throws `unavailable` if that host has no heartbeat
    */
-  async #findInReports(ctx: Ctx, project: string, missing: HostAnswers['missing']): Promise<Finding | null> {
+  async #findInReports(
+    ctx: Ctx,
+    project: string,
+    missing: HostAnswers['missing'],
+  ): Promise<SearchResult | null> {
     for (const { host, reason } of missing) {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
@@ -149,7 +153,7 @@ export class ProjectLocator {
     let choosing = this.#choices.get(project);
     if (!choosing) {
       const specs = new Set<ContainerSpec>();
-      choosing = { specs, choice: sleep(TOGETHER_MS).then(() => choose([...specs])), at: performance.now() };
+      choosing = { specs, choice: sleep(BATCH_MS).then(() => choose([...specs])), at: performance.now() };
       this.#choices.set(project, choosing);
     }
     choosing.specs.add(spec);
@@ -293,9 +297,9 @@ function worksOnAnyHost(options: TextMap): boolean {
   return isShare && !loopback.test(device) && !loopback.test(flags);
 }
 
-type Having = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
+type ObjectsByHost = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 
-function chooseOne(project: string, having: Having): EngineHost | null {
+function chooseOne(project: string, having: ObjectsByHost): EngineHost | null {
   const hosts = having.map(({ host }) => host);
   const [first, ...more] = hosts;
   if (!first || more.length === 0) return first ?? null;

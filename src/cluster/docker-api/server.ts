@@ -14,7 +14,7 @@ import { HostFiles } from '../../docker/host-files.js';
 import type { EngineHost } from '../engines/engines.js';
 import { Images } from './images.js';
 import { Lookup, type ObjectLocation } from './lookup.js';
-import { nameLostHost } from './lost-host.js';
+import { reportLostHost } from './lost-host.js';
 import { type IsEmpty, ProjectLocator } from './projects.js';
 import {
   type ApiRequest,
@@ -90,7 +90,7 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
     const engine = await api.engines.open(ctx, route.host);
     engine.write(headFor(head, url));
     if (rest.length > 0) socket.unshift(rest);
-    if (route.host.peer !== null) nameLostHost(request, route.host, socket, engine);
+    if (route.host.peer !== null) reportLostHost(request, route.host, socket, engine);
     connectClient(socket, engine);
   } catch (reason) {
     socket.unshift(received);

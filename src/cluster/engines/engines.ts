@@ -35,7 +35,7 @@ export interface EngineHost {
 export type EngineHosts = readonly [own: EngineHost, ...others: EngineHost[]];
 
 /** Connections to one host that are opened at once. With more, the last handshake would not finish within `OPEN_MS`. */
-const AT_ONCE = 24;
+const MAX_CONCURRENT_OPENS = 24;
 /** With `/run/openebs/hosts/` before it and `.sock` after it, this is the longest path of a socket that Linux accepts. */
 const MAX_NAME = 78;
 
@@ -77,7 +77,7 @@ export class Engines {
    */
   async open(ctx: Ctx, { peer }: Pick<EngineHost, 'peer'>): Promise<Duplex> {
     if (peer === null) return this.#openOwn(withDeadline(ctx, OPEN_MS));
-    this.#slot = (this.#slot + 1) % AT_ONCE;
+    this.#slot = (this.#slot + 1) % MAX_CONCURRENT_OPENS;
     // Without this limit, clients that retry would make the queue for a slow host longer and longer.
     const { signal } = withDeadline(ctx, BACKLOG_WAIT_MS);
     const opened = this.#locks.run(`${peer.node} ${String(this.#slot)}`, signal, () => {

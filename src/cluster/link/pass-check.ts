@@ -14,7 +14,7 @@ export interface PassCheckDeps {
 
 const REMEMBERED_PASSES = 10_000;
 /** Anybody can send a token ID, so all connections within this time share one read of etcd. */
-const TOGETHER_MS = 50;
+const BATCH_MS = 50;
 const READ_MS = 1000;
 
 /** Creates the check that the waiting room runs for each connection. The check never rejects. */
@@ -22,7 +22,7 @@ export function createPassCheck(ctx: Ctx, deps: PassCheckDeps): (greeting: Buffe
   const used = new RecentMap<string, true>(REMEMBERED_PASSES);
   let nextRead: Promise<ReadonlyMap<string, string> | null> | null = null;
   const readTokens = async () => {
-    await sleep(TOGETHER_MS, ctx.signal);
+    await sleep(BATCH_MS, ctx.signal);
     nextRead = null;
     // If the read fails, the caller waits like one without a pass, and its request gets the reason.
     return deps.routes.passKeys(withDeadline(ctx, READ_MS)).catch(() => null);

@@ -88,7 +88,7 @@ export class EtcdConnection {
 /**
  * Returns the client URLs of all voters that have started. Null if there are none, for example right after `cluster init`.
  */
-export function endpointsOf({ members }: MemberList): readonly string[] | null {
+export function voterUrlsOf({ members }: MemberList): readonly string[] | null {
   const urls = members
     .filter(({ learner, name }) => !learner && name !== '')
     .flatMap(({ clientUrls }) => clientUrls)

@@ -23,7 +23,7 @@ export interface MemberReport {
   /** It answers and follows the leader. */
   readonly healthy: boolean;
   /** Why an unhealthy member does not count as down yet; otherwise null. */
-  readonly coming: Coming | null;
+  readonly coming: StartingState | null;
   /** Why the member cannot run, as its host reports; null if the host knows no reason. */
   readonly failure: MemberFailure | null;
   readonly unreachableSeconds: number | null;
@@ -42,7 +42,7 @@ export function reportOf(member: MemberView): MemberReport {
     node: host?.node ?? null,
     role: learner ? 'learner' : 'voter',
     healthy: unreachableMs === 0,
-    coming: comingOf(member),
+    coming: startingStateOf(member),
     failure: failureOf(member),
     unreachableSeconds: unreachableMs === 0 ? null : Math.floor(unreachableMs / 1000),
     dbBytes: status?.dbBytes ?? null,
@@ -58,13 +58,13 @@ function failureOf({ host, id }: MemberView): MemberFailure | null {
 /**
  * A member counts as down if it has not answered for this long. That is longer than the interval between two observations.
  */
-const SURE_MS = 2500;
+const DOWN_AFTER_MS = 2500;
 
 /** The first check may come before the member has started, so a single failed check does not mean that it is down. */
-function comingOf({ started, unreachableMs, wasHealthy }: MemberView): Coming | null {
+function startingStateOf({ started, unreachableMs, wasHealthy }: MemberView): StartingState | null {
   if (wasHealthy) return null;
   if (!started) return 'not started';
-  return unreachableMs < SURE_MS ? 'unseen' : null;
+  return unreachableMs < DOWN_AFTER_MS ? 'unseen' : null;
 }
 
 /** What this host knows about the etcd members, and what the plugin does about them. */
@@ -96,4 +96,4 @@ export type MemberRole = 'alone' | 'voter' | 'learner' | 'spare' | 'lost';
  * Why a member that does not answer is not reported as down yet. `unseen`: this host started to check the member a moment ago,
  * and has got no answer yet.
  */
-export type Coming = 'not started' | 'unseen';
+export type StartingState = 'not started' | 'unseen';

@@ -14,7 +14,7 @@ import { createManagerLock } from './manager-lock.js';
 import type { MemberContainer } from './member-container.js';
 import { MemberRestart } from './member-restart.js';
 import { createRestartLock } from './restart-lock.js';
-import { type ConnectionDeps, endpointsOf, EtcdConnection } from './etcd-connection.js';
+import { type ConnectionDeps, voterUrlsOf, EtcdConnection } from './etcd-connection.js';
 import { Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
 import { planMembers } from './plan.js';
 import { roleOf, reportOf, type FormationView } from './formation-view.js';
@@ -186,7 +186,7 @@ export class Formation {
       list = await this.#list(ctx);
       await this.local.retireIfReplaced(ctx, list);
     }
-    const endpoints = endpointsOf(list);
+    const endpoints = voterUrlsOf(list);
     if (endpoints) await this.#connection.follow(endpoints, incarnation);
     // Even if this host cannot update its own member, it still manages the others.
     const failure = await this.local.follow(ctx, list).then(

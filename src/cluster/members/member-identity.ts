@@ -114,7 +114,7 @@ export async function archiveMemberData(
  * processes with one member ID would vote twice and break etcd's guarantees. So the plugin never starts etcd with copied data, and
  * never changes that member's address in the member list to the address of this host.
  */
-export interface Suspect {
+export interface PossibleCopy {
   readonly member: string;
   readonly own: string;
   readonly known: readonly string[];
@@ -150,7 +150,7 @@ export async function rejectForeignData(
 export async function rejectCopiedData(
   ctx: Ctx,
   deps: { readonly members: Pick<Members, 'list' | 'status'>; readonly paths: HostPaths },
-  suspect: Suspect,
+  suspect: PossibleCopy,
 ): Promise<void> {
   const [list] = await Promise.all([
     deps.members.list(withDeadline(ctx, LIST_MS)).catch(() => null),
@@ -167,7 +167,7 @@ export async function rejectCopiedData(
 export async function rejectDuplicateMember(
   ctx: Ctx,
   { members, paths }: { readonly members: Pick<Members, 'status'>; readonly paths: HostPaths },
-  { member, own, known }: Suspect,
+  { member, own, known }: PossibleCopy,
 ): Promise<void> {
   const others = known.filter((url) => url !== own && !isLoopbackUrl(url));
   const statuses = await Promise.all(others.map((url) => members.status(ctx, url).catch(() => null)));

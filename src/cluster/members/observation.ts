@@ -167,7 +167,7 @@ export class Observation {
       const status = statuses[index] ?? null;
       const isHealthy = status !== null && status.leader !== null;
       if (isHealthy) this.#seen.add(id);
-      const unreachableMs = lastsMs(this.#unreachableSince, id, !isHealthy, now);
+      const unreachableMs = durationMs(this.#unreachableSince, id, !isHealthy, now);
       const peerUrl = peerUrls[0] ?? '';
       return {
         id,
@@ -180,7 +180,7 @@ export class Observation {
         unreachableMs: isHealthy ? 0 : Math.max(1, unreachableMs),
         wasHealthy: this.#seen.has(id),
         ...progressOf(status, leader ?? null),
-        learnerMs: lastsMs(this.#learnerSince, id, learner, now),
+        learnerMs: durationMs(this.#learnerSince, id, learner, now),
       };
     });
   }
@@ -236,7 +236,7 @@ export function findHost(
 }
 
 /** Returns how long a state has lasted. @param since when it began, by ID */
-function lastsMs(since: Map<string, number>, id: string, isOn: boolean, now: number): number {
+function durationMs(since: Map<string, number>, id: string, isOn: boolean, now: number): number {
   if (isOn) since.set(id, since.get(id) ?? now);
   else since.delete(id);
   return now - (since.get(id) ?? now);

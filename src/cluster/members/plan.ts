@@ -109,7 +109,7 @@ function isLost({ host, id }: MemberView): boolean {
 }
 
 /** True for a host whose member has lost its data, and for a new host that has the address of a lost one. */
-function canGetAnother(host: ObservedHost | null): boolean {
+function canGetNewMember(host: ObservedHost | null): boolean {
   return host !== null && !host.unwanted && (host.lost || (host.alive && host.member === null));
 }
 
@@ -137,12 +137,14 @@ const UNUSABLE = 'its data is missing or unusable';
 
 /** Checks whether a member answers and has nearly all of the leader's log. */
 export function hasCaughtUp({ started, unreachableMs, lag, log }: MemberView): boolean {
-  return started && unreachableMs === 0 && lag !== null && lag <= Math.min(NEAR, log * MISSING);
+  return (
+    started && unreachableMs === 0 && lag !== null && lag <= Math.min(MAX_LAG_ENTRIES, log * MAX_LAG_SHARE)
+  );
 }
 
-/** etcd promotes a learner with 90 % of the log. The plugin also requires that at most `NEAR` entries are missing. */
-const MISSING = 0.1;
-const NEAR = 500;
+/** etcd promotes a learner with 90 % of the log. The plugin also requires that at most `MAX_LAG_ENTRIES` entries are missing. */
+const MAX_LAG_SHARE = 0.1;
+const MAX_LAG_ENTRIES = 500;
 
 function planDead({ dead, leaving, spares, unhealthy, voters }: Analysis): MemberStep | null {
   const [worst] = dead;
@@ -153,7 +155,7 @@ function planDead({ dead, leaving, spares, unhealthy, voters }: Analysis): Membe
     );
   }
   const name = memberName(worst);
-  const hasReplacement = spares.length > 0 || canGetAnother(worst.host);
+  const hasReplacement = spares.length > 0 || canGetNewMember(worst.host);
   // With two of five voters dead, etcd tolerates no further failure. After the dead ones are removed, it tolerates one.
   const isSafer = Math.floor((voters.length - dead.length) / 2) < Math.floor(voters.length / 2);
   if (!hasReplacement && !isSafer && !leaving.includes(worst))

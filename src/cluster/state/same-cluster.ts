@@ -78,7 +78,7 @@ export class SameClusterState implements State {
     if (this.#known() === null || !this.#state.readAll) return null;
     const snapshots = await this.#state.readAll(ctx, [...selections, { key: keys.cluster }]);
     const found = snapshots.pop()?.entries[0] ?? null;
-    if (!mayBe(found, this.#known()?.id ?? '')) return null;
+    if (!mayBeRecordOf(found, this.#known()?.id ?? '')) return null;
     this.#found = found;
     this.#lastLogged = '';
     return snapshots;
@@ -121,7 +121,7 @@ export class SameClusterState implements State {
     const found = await this.#state.get(ctx, keys.cluster);
     // Read again: another check may have accepted another cluster meanwhile.
     const known = this.#known();
-    if (known !== null && !mayBe(found, known.id)) {
+    if (known !== null && !mayBeRecordOf(found, known.id)) {
       const cache = this.#options.cache();
       const volumes = cache?.list(keys.volumes) ?? [];
       if (found === null && (await this.#restoreRecord(ctx, known.record, volumes))) return;
@@ -231,6 +231,6 @@ function canRemoveEntries(event: WatchEvent): boolean {
 }
 
 /** An unreadable record may be that of the cluster. */
-function mayBe(found: Entry | null, cluster: string): boolean {
+function mayBeRecordOf(found: Entry | null, cluster: string): boolean {
   return found !== null && [null, cluster].includes(idOf(found));
 }

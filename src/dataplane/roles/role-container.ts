@@ -15,7 +15,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
-import type { ContainerSpec, OnCreate } from '../../docker/own-containers.js';
+import type { OwnContainerSpec, OnCreate } from '../../docker/own-containers.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { SPEC_DIRECTORY } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -69,14 +69,14 @@ export function parseRoleName(name: string): { role: 'initiator' | 'target'; vol
 
 /** A role container as the plugin wants it. */
 export interface RoleContainer {
-  readonly container: Omit<ContainerSpec, 'binds'> & { readonly binds?: ContainerSpec['binds'] };
+  readonly container: Omit<OwnContainerSpec, 'binds'> & { readonly binds?: OwnContainerSpec['binds'] };
   readonly spec: RoleSpec;
 }
 
 type Work = () => Promise<void>;
 
 /** Called after the plugin has recreated a container that should have been running. Its start can still fail. */
-export type OnRepair = (container: ContainerSpec, what: string) => void;
+export type OnRepair = (container: OwnContainerSpec, what: string) => void;
 
 const REPAIRS = {
   created: 'container was missing: recreated',
@@ -219,7 +219,7 @@ async function fallAsleep(directory: string, image: string, replaceContainer: Wo
   await writeFileAtomic(marker, image);
 }
 
-function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): ContainerSpec {
+function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): OwnContainerSpec {
   const binds = [
     { source: paths.container(container.name), target: SPEC_DIRECTORY },
     ...(container.binds ?? []),
@@ -276,7 +276,7 @@ async function ensure(
  */
 async function startContainer(
   ctx: Ctx,
-  spec: ContainerSpec,
+  spec: OwnContainerSpec,
   { engine, directory, onCreate }: { engine: Engine; directory: string; onCreate: OnCreate },
 ): Promise<void> {
   let ping = engine.answers(ctx);

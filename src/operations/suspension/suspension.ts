@@ -12,7 +12,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { networksOf, volumesOf } from '../../docker/container-spec.js';
-import { failureOf } from '../../docker/container-state.js';
+import { startFailureOf } from '../../docker/container-state.js';
 import { createNetworks, restoreContainer } from '../../docker/creation.js';
 import { disableRestarts, stopContainers } from '../../docker/lifecycle.js';
 import type { OwnEvents } from '../../docker/own-events.js';
@@ -406,7 +406,7 @@ export class Suspension {
     const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
     if (isPruned && failedStarts < MAX_PRUNED_STARTS) return;
     // A volume, another container or the engine itself may be available a moment later.
-    const mayPass = failureOf(err.message) !== null || err.code === 'unavailable';
+    const mayPass = startFailureOf(err.message) !== null || err.code === 'unavailable';
     if (!mayPass || failedStarts >= MAX_FAILED_STARTS) {
       const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
       return this.#giveUp(ctx, container, `${text}. ${remedy}`);

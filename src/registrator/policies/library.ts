@@ -9,7 +9,7 @@
 import type { BuiltInName } from '../../config/values.js';
 import { AppError, hasCode } from '../../errors.js';
 import { asObject, parseJson } from '../../lib/json.js';
-import { sleepToBeat } from '../../lib/sleep.js';
+import { sleepToNextTick } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../cluster/state/keys.js';
 import { changesOf, type State, type Watch, type WatchEvent } from '../../cluster/state/state.js';
@@ -174,7 +174,7 @@ export class PolicyLibrary {
           log.warn({ err }, 'cannot read policy files; the loaded policies keep running');
         lastReason = err.message;
       }
-      await sleepToBeat(pollMs, this.#closing.signal);
+      await sleepToNextTick(pollMs, this.#closing.signal);
     }
   }
 

@@ -10,7 +10,7 @@ import type { FindEndpoint, Unreachable } from './endpoints.js';
 import { isInDefaultPool, isInSubnet } from './networks.js';
 
 /** What a host publishes about the networks of a container. Names are in lower case. */
-export const whereabouts = z.object({
+export const networkIdentityShape = z.object({
   /** Its names and IP addresses on its networks. */
   names: z.array(z.string()).default([]),
   /** The names of its networks. Docker also resolves `NAME.NETWORK`. */
@@ -22,7 +22,7 @@ export const whereabouts = z.object({
 });
 
 /** The names and networks of a container, which decide what an address in its labels means. */
-export type NetworkIdentity = z.infer<typeof whereabouts>;
+export type NetworkIdentity = z.infer<typeof networkIdentityShape>;
 
 /** The container whose label has the address, and the function that finds its ports. */
 export interface AddressOwner {

@@ -9,7 +9,7 @@ import {
   translateAddress,
   translateMiddleware,
   type Translation,
-  whereabouts,
+  networkIdentityShape,
 } from './addresses.js';
 import { type Endpoint, endpoint, type FindEndpoint, type Unreachable } from './endpoints.js';
 import { isInvented, readLabels } from './labels.js';
@@ -20,7 +20,7 @@ import type { Version } from './versions.js';
  * What a host publishes about a container. It has the labels, not their result: each host that writes a file checks them
  * itself, for its own version of Traefik.
  */
-export const publishedContainer = whereabouts.extend({
+export const publishedContainer = networkIdentityShape.extend({
   name: z.string(),
   host: z.string(),
   /** For the service and the router that labels do not name. */
@@ -151,7 +151,7 @@ interface Context extends AddressOwner {
 function addMiddleware(routes: ContainerRoutes, context: Context, name: string, given: JsonObject): void {
   const { container, protocol } = context;
   const { settings, translations } = translateMiddleware(given, context);
-  const mistake = mistakeIn(given) ?? wrongAddressIn(given, translations, container);
+  const mistake = findMiddlewareProblem(given) ?? wrongAddressIn(given, translations, container);
   const works = mistake === null && !translations.some((one) => one.unreachable);
   const namesContainer = translations.some((one) => one.endpoint ?? one.unreachable);
   routes.definitions.push({
@@ -231,7 +231,7 @@ function isKept({ settings }: Definition, services: readonly Definition[]): bool
 }
 
 /** Says why Traefik cannot build the middleware. Returns null if it can. */
-function mistakeIn(middleware: JsonObject): string | null {
+function findMiddlewareProblem(middleware: JsonObject): string | null {
   const types = Object.keys(middleware);
   if (types.length !== 1) return `it needs exactly one type, but has ${few(types) || 'none'}`;
   // Traefik 3.7.1 crashes without users, and then ignores all changes. A variable that is not set is enough.

@@ -10,7 +10,7 @@ import { type Definition, hasMiddlewares } from './container-routes.js';
 import {
   MAX_CHAIN,
   type VariantMember,
-  membersOf,
+  variantMembersOf,
   Names,
   type RoutedContainer,
   withReferences,
@@ -28,7 +28,7 @@ export interface MergedRoutes {
 
 /** Builds the document, and lists what does not work. All hosts get the same result, if the containers come in the same order. */
 export function mergeRoutes(containers: readonly RoutedContainer[], version: Version): MergedRoutes {
-  const members = membersOf(containers);
+  const members = variantMembersOf(containers);
   const names = new Names(members);
   names.separateVariants();
   const draft = new Draft(version);

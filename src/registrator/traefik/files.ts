@@ -13,7 +13,7 @@ import type { Log } from '../../log.js';
 import { keys } from '../../cluster/state/keys.js';
 import { changesOf, type State, type Watch, type WatchEvent } from '../../cluster/state/state.js';
 import { type RunFile, openRunFile, replaceFile, type RunDirectory } from '../run-files.js';
-import { PRESENCE, traefik, type TraefikConfig } from '../policies/built-in/traefik.js';
+import { HOST_MARKER, traefik, type TraefikConfig } from '../policies/built-in/traefik.js';
 import type { Policy } from '../policies/policy.js';
 import { policyName } from '../policies/user-policies.js';
 import type { RegistrationProblem } from '../problems.js';
@@ -182,7 +182,7 @@ class TraefikFile {
     }
     // If etcd has lost the keys of this host, it has probably lost those of all hosts: it was replaced, or nobody could reach it.
     // Their containers still run, so their routes stay until their hosts have had time to publish them again.
-    const isPresent = this.#published.has(`${this.#options.node}/${PRESENCE}`);
+    const isPresent = this.#published.has(`${this.#options.node}/${HOST_MARKER}`);
     if (this.#wasPresent && !isPresent) this.#returnUntilMs = performance.now() + this.#limits.returnMs;
     this.#wasPresent = isPresent;
     this.#updateSoon();
@@ -222,14 +222,14 @@ class TraefikFile {
   }
 
   #currentContainers(published: ReadonlyMap<string, string>): Map<string, ReadContainer> {
-    const isPresent = (node: string) => published.has(`${node}/${PRESENCE}`);
+    const isPresent = (node: string) => published.has(`${node}/${HOST_MARKER}`);
     if (performance.now() >= this.#returnUntilMs) this.#returnUntilMs = 0;
     const found = new Map(
       [...this.#containers].filter(([, { node }]) => this.#returnUntilMs > 0 && !isPresent(node)),
     );
     for (const [key, value] of published) {
       const known = this.#containers.get(key);
-      if (path.basename(key) !== PRESENCE)
+      if (path.basename(key) !== HOST_MARKER)
         found.set(key, known?.value === value ? known : this.#read(key, value));
     }
     return new Map([...found].toSorted(([a], [b]) => (a < b ? -1 : 1)));

@@ -51,7 +51,7 @@ function firstVariantOf(definition: Definition, node: string): string {
 }
 
 /** All definitions of all containers. */
-export function membersOf(containers: readonly RoutedContainer[]): VariantMember[] {
+export function variantMembersOf(containers: readonly RoutedContainer[]): VariantMember[] {
   return containers.flatMap((container) => {
     const siblings = new Map<string, VariantMember>();
     for (const definition of container.definitions)

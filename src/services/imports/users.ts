@@ -3,7 +3,7 @@
  * that a container uses, and a container never changes the driver of its volume.
  */
 import type { Ctx } from '../../context.js';
-import { containersOf } from '../../docker/container-spec.js';
+import { usedContainersOf } from '../../docker/container-spec.js';
 import { obstacleOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
@@ -75,7 +75,7 @@ function hasLocalVolume(container: Container, plan: ImportPlan): boolean {
 function withDependants(users: readonly Container[], all: readonly Container[]): readonly Container[] {
   const keys = users.flatMap((one) => [one.Id, nameOf(one), `/${nameOf(one)}`]);
   const more = all.filter(
-    (one) => !users.includes(one) && containersOf(one).some((key) => keys.includes(key)),
+    (one) => !users.includes(one) && usedContainersOf(one).some((key) => keys.includes(key)),
   );
   return more.length === 0 ? users : withDependants([...users, ...more], all);
 }

@@ -1,6 +1,6 @@
 /** Finds what `status` must say about the snapshots and rollbacks of the projects of this host. */
 import type { Ctx } from '../../context.js';
-import { adviseOnData } from '../../lib/snapshot-names.js';
+import { describeDataRecovery } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { ProjectDeps } from './deps.js';
 import { findInterruption } from './interrupted-rollback.js';
@@ -48,7 +48,7 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
       ? `${which} cannot be used: ${[...obstacles, ...warnings].join('; ')}`
       : `${which} is at risk: ${warnings.join('; ')}`;
   const removal = `If you no longer need its data, delete it: docker openebs project rm ${project} ${name}`;
-  const todo = usable === 'no' ? [adviseOnData(intactParts), removal].filter(Boolean).join('. ') : '';
+  const todo = usable === 'no' ? [describeDataRecovery(intactParts), removal].filter(Boolean).join('. ') : '';
   return [{ project, kind: 'snapshot', what, todo }];
 }
 

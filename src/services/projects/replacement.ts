@@ -1,6 +1,6 @@
 /** Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do, so it can be repeated. */
 import type { Ctx } from '../../context.js';
-import { containersOf, networksOf } from '../../docker/container-spec.js';
+import { usedContainersOf, networksOf } from '../../docker/container-spec.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
@@ -88,7 +88,7 @@ export function unchangedContainers({ target, kept }: RollbackStates): ReadonlyS
     const isSame =
       now !== undefined &&
       networksOf(spec).every((key) => isSameNetwork(key) && networksOf(now.spec).includes(key)) &&
-      !containersOf(spec).some((other) => replaced.has(other));
+      !usedContainersOf(spec).some((other) => replaced.has(other));
     (isSame ? unchanged : replaced).add(id);
   }
   return unchanged;

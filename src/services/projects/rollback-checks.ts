@@ -1,7 +1,7 @@
 /** Finds out whether a rollback can succeed, before it stops a container. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { adviseOnData } from '../../lib/snapshot-names.js';
+import { describeDataRecovery } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
@@ -57,7 +57,7 @@ async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Pr
   if (usable === 'no')
     throw refusal(
       target,
-      [[...obstacles, ...warnings].join('; '), adviseOnData(intactParts)].filter(Boolean).join('. '),
+      [[...obstacles, ...warnings].join('; '), describeDataRecovery(intactParts)].filter(Boolean).join('. '),
     );
 }
 

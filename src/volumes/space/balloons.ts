@@ -15,7 +15,7 @@ import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { msToBeat, unlessAborted } from '../../lib/sleep.js';
+import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
@@ -240,7 +240,7 @@ export class Balloons {
       if (!ctx.signal.aborted) ctx.log.warn({ err }, 'cannot check the free space of the pools: retrying');
       return MAX_PAUSE_MS;
     });
-    this.#schedule(pauseMs === MAX_PAUSE_MS ? msToBeat(pauseMs) : pauseMs);
+    this.#schedule(pauseMs === MAX_PAUSE_MS ? msToNextTick(pauseMs) : pauseMs);
   }
 
   /** Reads only the free space of each disk while nothing changes. Returns the pause until the next check. */

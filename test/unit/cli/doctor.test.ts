@@ -11,7 +11,7 @@ import { checkKernel, judgeDevice, judgeLoop } from '../../../src/dataplane/host
 import {
   checkAdminSocket,
   checkMember,
-  checkNeighbours,
+  checkOtherHosts,
   checkPlugin,
   judgeHealth,
   judgeNeighbours,
@@ -318,7 +318,7 @@ describe('the checks of the other hosts', () => {
   it('name a dead disk, and do not blame the firewall for the ports of that host', async () => {
     const neighbours = [{ ...good, ...closed(23_790, 23_791) }];
     const nodes = [{ id: good.node, diskProblem: 'the disk of /var/lib/openebs does not answer' }];
-    const [check] = await checkNeighbours({ get: () => Promise.resolve({ neighbours, nodes } as never) });
+    const [check] = await checkOtherHosts({ get: () => Promise.resolve({ neighbours, nodes } as never) });
     expect(check).toMatchObject({ state: 'fail', found: 'b: the disk of /var/lib/openebs does not answer' });
     expect(check?.todo).not.toContain('TCP');
   });
@@ -347,7 +347,7 @@ describe('the checks of the other hosts', () => {
 
   it('are skipped if the plugin is too old to support them', async () => {
     const admin = { get: () => Promise.reject(new Failure(1, 'the plugin is too old')) };
-    expect(await checkNeighbours(admin)).toEqual([]);
+    expect(await checkOtherHosts(admin)).toEqual([]);
   });
 });
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { labelsOf } from '../../../src/cli/node-settings.js';
+import { parseLabelChanges } from '../../../src/cli/node-settings.js';
 
 it.each([
   [['a=b'], { a: 'b' }],
@@ -8,7 +8,7 @@ it.each([
   [['a-=b'], { 'a-': 'b' }],
   [['a--'], { 'a-': null }],
 ])('"node label" parses the labels %j', (texts, labels) => {
-  expect(labelsOf(texts)).toEqual(labels);
+  expect(parseLabelChanges(texts)).toEqual(labels);
 });
 
 it.each([
@@ -17,5 +17,5 @@ it.each([
   [['-'], 'invalid label "-": use KEY=VALUE to set it, or KEY- to remove it'],
   [['a=b', 'a-'], 'label "a" is given more than once'],
 ])('"node label" rejects the labels %j', (texts, message) => {
-  expect(() => labelsOf(texts)).toThrow(expect.objectContaining({ exitCode: 2, message }) as Error);
+  expect(() => parseLabelChanges(texts)).toThrow(expect.objectContaining({ exitCode: 2, message }) as Error);
 });

@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { Engine } from '../../../src/cli/clients.js';
-import { createEngine } from '../../../src/cli/engine-client.js';
+import type { EngineClient } from '../../../src/cli/clients.js';
+import { createEngineClient } from '../../../src/cli/engine-client.js';
 import { requireOwnEngine } from '../../../src/cli/own-host.js';
 
 const root = mkdtempSync(join(tmpdir(), 'own-host-'));
@@ -18,8 +18,8 @@ afterAll(() => {
 
 const PLUGIN = { Enabled: true, Config: { Interface: { Socket: 'openebs.sock' } } };
 
-function engineAt(file: string, info?: { Name: string; ID: string }, plugins = [PLUGIN]): Engine {
-  const engine = createEngine(`unix://${join(root, file)}`);
+function engineAt(file: string, info?: { Name: string; ID: string }, plugins = [PLUGIN]): EngineClient {
+  const engine = createEngineClient(`unix://${join(root, file)}`);
   return info ? { ...engine, ask: (path) => Promise.resolve(path === '/info' ? info : plugins) } : engine;
 }
 
@@ -42,7 +42,7 @@ it.each([
     'the host of',
   ],
   ['a tunnel that is closed', engineAt('tunnel.sock'), 'the host of'],
-  ['an engine over TCP', createEngine('tcp://10.0.0.2:2376'), 'the host of'],
+  ['an engine over TCP', createEngineClient('tcp://10.0.0.2:2376'), 'the host of'],
 ])('refuses %s', async (_, chosen, there) => {
   await expect(requireOwnEngine(chosen, own)).rejects.toThrow(`: run the command on ${there}`);
 });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Engine } from '../../../src/cli/clients.js';
+import type { EngineClient } from '../../../src/cli/clients.js';
 import { explainUnreachable } from '../../../src/cli/unreachable.js';
 
 const socketPath = '/run/openebs/admin.sock';
@@ -10,7 +10,7 @@ const WARNINGS = [
 ];
 
 /** @param answer the list of plugins, or an Error to reject with */
-function engine(answer: unknown): Engine {
+function engine(answer: unknown): EngineClient {
   return {
     endpoint: 'unix:///var/run/docker.sock',
     socketPath: '/var/run/docker.sock',
@@ -30,7 +30,7 @@ const plugin = (Enabled: boolean, Name = 'openebs:latest') => ({
 });
 const other = { Name: 'vieux/sshfs:latest', Enabled: true, Config: { Interface: { Socket: 'sshfs.sock' } } };
 
-async function why(found: Engine, code = 'ENOENT', more: { isGiven?: boolean } = {}): Promise<string> {
+async function why(found: EngineClient, code = 'ENOENT', more: { isGiven?: boolean } = {}): Promise<string> {
   const situation = { socketPath, isGiven: false, engine: found, ...more };
   const failure = await explainUnreachable(situation, code, 'detail');
   expect(failure.exitCode).toBe(3);

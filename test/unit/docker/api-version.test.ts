@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
-import { createEngine as createClient } from '../../../src/cli/engine-client.js';
+import { createEngineClient as createClient } from '../../../src/cli/engine-client.js';
 import { createEngine } from '../../../src/docker/engine.js';
 import { apiPrefix } from '../../../src/docker/engine-api.js';
 import { createLog } from '../../../src/log.js';

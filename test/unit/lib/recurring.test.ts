@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { type RecurringTask, runRecurring, untilDue } from '../../../src/lib/recurring.js';
-import { msToBeat } from '../../../src/lib/sleep.js';
+import { msToNextTick } from '../../../src/lib/sleep.js';
 import type { Log } from '../../../src/log.js';
 import { eventually } from '../../support/eventually.js';
 import { stub } from '../../support/stub.js';
@@ -9,8 +9,8 @@ const INTERVALS = { fastMs: 2000, slowMs: 10_000 };
 let nowMs: number;
 
 /** Moves the clock instead of waiting. */
-function skipToBeat(ms: number): Promise<void> {
-  nowMs += msToBeat(ms);
+function skipToNextTick(ms: number): Promise<void> {
+  nowMs += msToNextTick(ms);
   return Promise.resolve();
 }
 
@@ -27,7 +27,7 @@ afterEach(() => {
 async function runsOf(isIdle: () => boolean): Promise<number[]> {
   const seconds: number[] = [];
   while (seconds.length < 4) {
-    await untilDue(INTERVALS, isIdle, new AbortController().signal, skipToBeat);
+    await untilDue(INTERVALS, isIdle, new AbortController().signal, skipToNextTick);
     seconds.push(Math.round(nowMs / 1000));
   }
   return seconds;

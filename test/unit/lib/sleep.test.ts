@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { msToBeat, unlessAborted } from '../../../src/lib/sleep.js';
+import { msToNextTick, unlessAborted } from '../../../src/lib/sleep.js';
 
 it('does not wait for a promise after the signal has aborted, and ignores a later failure of the promise', async () => {
   const unhandled: unknown[] = [];
@@ -23,5 +23,5 @@ it.each([
   onTestFinished(() => {
     clock.mockRestore();
   });
-  expect(msToBeat(1000)).toBe(expected);
+  expect(msToNextTick(1000)).toBe(expected);
 });

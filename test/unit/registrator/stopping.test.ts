@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { DockerEvent } from '../../../src/docker/docker-event.js';
-import { StoppingContainers } from '../../../src/registrator/container-life.js';
+import { StopSignals } from '../../../src/registrator/container-life.js';
 
-let stopping: StoppingContainers;
+let stopping: StopSignals;
 
 beforeEach(() => {
-  stopping = new StoppingContainers();
+  stopping = new StopSignals();
 });
 
 /** In the second 2 of 1970. */
@@ -67,10 +67,10 @@ describe('the mark of a container that is being stopped', () => {
   it('is passed on to the next process', () => {
     let saved = {};
     const note = { read: () => saved, write: (value: typeof saved) => (saved = value) };
-    const first = new StoppingContainers(note);
+    const first = new StopSignals(note);
     first.onEvent(event('kill', { signal: '15' }));
     first.save();
-    stopping = new StoppingContainers(note);
+    stopping = new StopSignals(note);
     expect(isStopping()).toBe(true);
   });
 });

@@ -2,8 +2,8 @@
 import type { VNode } from 'preact';
 import { few } from '../../../lib/text.js';
 import { count } from '../../output/table.js';
-import { AGE, type Fallback, type HostView, type PoolView, type Tone, type VolumeRow } from '../messages.js';
-import { Age, Badge, Fullness, type OverviewProps, VolumeLinks } from './parts.js';
+import { AGE, type Fallback, type HostCard, type PoolUsage, type Tone, type VolumeRow } from '../messages.js';
+import { Age, Badge, UsageBar, type OverviewProps, VolumeLinks } from './parts.js';
 
 const WITHOUT_FALLBACK: Fallback = { tone: 'bad', text: 'All of these, which have no backup', time: '' };
 const WORST_FIRST: readonly Tone[] = ['bad', 'warn', 'busy', 'good'];
@@ -29,7 +29,7 @@ export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps
   );
 }
 
-function Host({ host, stored }: { host: HostView; stored: readonly VolumeRow[] }): VNode {
+function Host({ host, stored }: { host: HostCard; stored: readonly VolumeRow[] }): VNode {
   return (
     <article class="card" aria-label={`Host ${host.name}`}>
       <h3>
@@ -44,7 +44,7 @@ function Host({ host, stored }: { host: HostView; stored: readonly VolumeRow[] }
   );
 }
 
-function Pool({ pool: { name, sizeBytes, freeBytes } }: { pool: PoolView }): VNode {
+function Pool({ pool: { name, sizeBytes, freeBytes } }: { pool: PoolUsage }): VNode {
   const usedBytes = sizeBytes - freeBytes;
   return (
     <div class="pool">
@@ -54,7 +54,7 @@ function Pool({ pool: { name, sizeBytes, freeBytes } }: { pool: PoolView }): VNo
       {sizeBytes === 0 ? (
         <span class="muted">space unknown</span>
       ) : (
-        <Fullness usedBytes={usedBytes} sizeBytes={sizeBytes} share={usedBytes / sizeBytes} />
+        <UsageBar usedBytes={usedBytes} sizeBytes={sizeBytes} share={usedBytes / sizeBytes} />
       )}
     </div>
   );
@@ -63,7 +63,7 @@ function Pool({ pool: { name, sizeBytes, freeBytes } }: { pool: PoolView }): VNo
 function Losses({
   stored,
   localVolumes,
-}: { stored: readonly VolumeRow[] } & Pick<HostView, 'localVolumes'>): VNode {
+}: { stored: readonly VolumeRow[] } & Pick<HostCard, 'localVolumes'>): VNode {
   const fallbacks = stored
     .flatMap(({ fallback }) => fallback ?? [])
     .sort((one, other) => WORST_FIRST.indexOf(one.tone) - WORST_FIRST.indexOf(other.tone));

@@ -45,7 +45,7 @@ export function Age({ time }: { time: string | undefined }): VNode {
 }
 
 /** Shows how full something is. */
-export function Fullness({
+export function UsageBar({
   usedBytes,
   sizeBytes,
   share,

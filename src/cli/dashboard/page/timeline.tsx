@@ -1,6 +1,6 @@
 /** The states to which a volume can return, the newest first. */
 import type { VNode } from 'preact';
-import type { History, HistorySource, PointInTime, VolumeRow } from '../messages.js';
+import type { VolumeHistory, HistorySource, PointInTime, VolumeRow } from '../messages.js';
 import { pathOf, type Polled, usePolled } from './client.js';
 import { Age, Command, Few, Problem } from './parts.js';
 
@@ -15,7 +15,7 @@ export function Timeline({ volume: { name: volume, historyVersions }, sources }:
     const { things, everyMs } = source;
     return {
       source,
-      polled: usePolled<History>(pathOf(things, { volume }), everyMs, historyVersions[things]),
+      polled: usePolled<VolumeHistory>(pathOf(things, { volume }), everyMs, historyVersions[things]),
     };
   });
   const points = histories
@@ -37,7 +37,7 @@ export function Timeline({ volume: { name: volume, historyVersions }, sources }:
 }
 
 /** Says why the timeline lacks these things. */
-function Gaps({ things, value, error }: Polled<History> & { things: string }): VNode | null {
+function Gaps({ things, value, error }: Polled<VolumeHistory> & { things: string }): VNode | null {
   const problem = error ?? value?.problems.join('; ') ?? '';
   if (problem !== '') return <Problem text={`Cannot list the ${things}: ${problem}`} />;
   if (!value) return <p class="muted">Loading the {things}…</p>;

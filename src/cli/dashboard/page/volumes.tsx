@@ -6,7 +6,7 @@ import type { DeletedVolumeView } from '../../../volumes/trash/deleted-volumes.j
 import { size, span } from '../../output/table.js';
 import type { ShownTime, VolumeRow } from '../messages.js';
 import { RestoreButton } from './actions.js';
-import { Age, Badge, Fullness, Now, type OverviewProps, Section, VolumeLink } from './parts.js';
+import { Age, Badge, UsageBar, Now, type OverviewProps, Section, VolumeLink } from './parts.js';
 import { type Column, Table } from './table.js';
 
 type Status = VolumeRow['status'];
@@ -35,7 +35,7 @@ export function Used({ status }: VolumeRow): VNode {
         – of {size(sizeBytes)}
       </span>
     );
-  return <Fullness usedBytes={usedBytes} sizeBytes={sizeBytes} share={shareOf(status)} />;
+  return <UsageBar usedBytes={usedBytes} sizeBytes={sizeBytes} share={shareOf(status)} />;
 }
 
 /** Shows the age of one of the times that the services report for a volume, and its problem. */

@@ -26,7 +26,7 @@ export interface AgentOptions extends Credentials {
 }
 
 /** The maximum number of concurrent calls to the agent. */
-export const SIDE_BY_SIDE = 8;
+export const MAX_CONCURRENT_CALLS = 8;
 const CALL_MS = 5_000;
 const MAX_ANSWER_BYTES = 256 * 2 ** 20;
 
@@ -70,7 +70,7 @@ export class ConsulAgent {
 
   #connect(): http.Agent {
     const { tls } = this.#credentials;
-    const pool = { keepAlive: true, maxSockets: SIDE_BY_SIDE };
+    const pool = { keepAlive: true, maxSockets: MAX_CONCURRENT_CALLS };
     return this.#url.protocol === 'https:'
       ? new https.Agent({ ...pool, ca: tls?.ca, cert: tls?.certificate, key: tls?.key })
       : new http.Agent(pool);

@@ -11,7 +11,7 @@ import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { type CloseMode, consulKey, proxiedBy, serviceIdOf } from '../backend.js';
 import type { WantedValue } from '../common.js';
 import { StoreBackend, type StoreBackendOptions } from '../store-backend.js';
-import { type ConsulAgent, SIDE_BY_SIDE } from './agent.js';
+import { type ConsulAgent, MAX_CONCURRENT_CALLS } from './agent.js';
 import {
   type AgentService,
   type ConsulStep,
@@ -78,7 +78,7 @@ export class ConsulBackend extends StoreBackend {
     const sourceOf = (key: string) => services.get(serviceIdOf(key) ?? '')?.meta[marks.source];
     await forEachConcurrently(
       [...changed].filter((key) => !this.isTooEarly(key, sourceOf(key))),
-      SIDE_BY_SIDE,
+      MAX_CONCURRENT_CALLS,
       (key) => this.#updateService(ctx, key, services),
     );
   }

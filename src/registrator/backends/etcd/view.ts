@@ -142,7 +142,7 @@ export class RegistryView {
       const changed = new Set(this.#unloaded);
       this.#unloaded.clear();
       if (event.type === 'snapshot') for (const key of this.#forget(prefix)) changed.add(key);
-      for (const { name, entry } of changesOf(event)) changed.add(this.#learn(name, entry));
+      for (const { name, entry } of changesOf(event)) changed.add(this.#applyEntry(name, entry));
       watched.revision = event.type === 'snapshot' ? event.snapshot.revision : event.revision;
       this.#nextEvent.resolve(undefined);
       this.#nextEvent = Promise.withResolvers();
@@ -154,7 +154,7 @@ export class RegistryView {
   }
 
   /** Stores an entry from a watch, and returns the key to which it belongs. */
-  #learn(name: string, entry: Entry | null): string {
+  #applyEntry(name: string, entry: Entry | null): string {
     const key = keyOfEntry(name);
     const known = this.#known.get(key) ?? { entry: null, marker: null, claims: new Map<string, Entry>() };
     if (name === key) known.entry = entry;
@@ -171,7 +171,7 @@ export class RegistryView {
     const names = [...this.#known].flatMap(([key, { marker, claims }]) =>
       prefix === keys.registry ? [...claims.keys(), ...(marker ? [marker.key] : [])] : [key],
     );
-    return names.filter((name) => name.startsWith(prefix)).map((name) => this.#learn(name, null));
+    return names.filter((name) => name.startsWith(prefix)).map((name) => this.#applyEntry(name, null));
   }
 }
 

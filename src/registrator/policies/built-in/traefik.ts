@@ -66,7 +66,7 @@ const config = z.strictObject({
 export type TraefikConfig = z.infer<typeof config>;
 
 /** Replaces the container ID in a marker key that each host publishes, even if it has no containers. */
-export const PRESENCE = 'host';
+export const HOST_MARKER = 'host';
 /** Leaves room for the other fields in the 64 KiB of a value. */
 const MAX_CHARS = 48_000;
 
@@ -75,7 +75,7 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
   config,
   functions: {
     daemon: ({ node }, _given, _remarks, instance) => ({
-      [`${keys.routesOf(instance)}${node.id}/${PRESENCE}`]: node.hostname,
+      [`${keys.routesOf(instance)}${node.id}/${HOST_MARKER}`]: node.hostname,
     }),
     container: (subject, given, remarks, instance) => ({
       [`${keys.routesOf(instance)}${subject.node.id}/${subject.id}`]: publish(subject, given, remarks),

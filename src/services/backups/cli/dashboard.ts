@@ -4,7 +4,7 @@ import { type AdminClient, getIfAnswered } from '../../../cli/clients.js';
 import {
   AGE,
   type Fallback,
-  type History,
+  type VolumeHistory,
   type PointInTime,
   VOLUME,
   type VolumeNotes,
@@ -87,7 +87,7 @@ async function readBackups(admin: AdminClient): Promise<BackupsMessage> {
   return admin.get('/v1/repositories/backups', {}, SLOW_MS);
 }
 
-function backupsOf({ backups, problems }: BackupsMessage, volume: string): History {
+function backupsOf({ backups, problems }: BackupsMessage, volume: string): VolumeHistory {
   const points = backups
     .filter(({ name, type }) => type === 'volume' && name === volume)
     .map(({ id, kind, repository, sizeBytes, time }): PointInTime => ({

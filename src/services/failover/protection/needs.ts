@@ -3,14 +3,14 @@
  */
 import type { Ctx } from '../../../context.js';
 import {
-  containersOf,
+  usedContainersOf,
   endpointsOf,
   placementOf,
   portsOf,
   resourcesOf,
 } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
-import type { NetworkSpec, VolumeSpec } from '../../../docker/shapes.js';
+import type { NetworkSpec, DockerVolumeSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
@@ -112,7 +112,7 @@ function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
     ...(deps.sharesEngine ? [] : [off]),
     ...volumes.flatMap((volume) => volumeProblemOf(deps, observed, volume) ?? []),
     ...containers.flatMap(({ name, spec }) =>
-      containersOf(spec)
+      usedContainersOf(spec)
         .filter((key) => !isMember(key))
         .map(
           (key) =>
@@ -153,7 +153,7 @@ function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): str
  * Identifies the source of a volume of Docker's `local` driver. It omits the option `o`, which can contain a
  * password.
  */
-export function originOf(options: VolumeSpec['DriverOpts']): string {
+export function originOf(options: DockerVolumeSpec['DriverOpts']): string {
   const { device = '', type = '' } = options ?? {};
   return `${type} ${device}`;
 }

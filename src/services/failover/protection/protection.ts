@@ -18,7 +18,7 @@ import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
-import { msToBeat } from '../../../lib/sleep.js';
+import { msToNextTick } from '../../../lib/sleep.js';
 import { WorkQueue, type WorkQueueOptions } from '../../../lib/work-queue.js';
 import { failoverName, type FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
@@ -253,7 +253,7 @@ export class Protection {
     ]);
     if (now !== this.#clusterState) for (const name of names) this.#preparations.add(name);
     this.#clusterState = now;
-    return names.length > 0 ? msToBeat(POLL_MS) : null;
+    return names.length > 0 ? msToNextTick(POLL_MS) : null;
   }
 }
 

@@ -3,7 +3,7 @@
  * at most one task at a time, and no task waits for another host. A host without any such role does not poll.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
-import { msToBeat } from '../../../lib/sleep.js';
+import { msToNextTick } from '../../../lib/sleep.js';
 import { type NextRun, WorkQueue } from '../../../lib/work-queue.js';
 import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
@@ -136,7 +136,7 @@ export class Takeovers {
     for (const task of planned) this.#queueIfDue(task);
     const hasPart =
       planned.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
-    return hasPart ? msToBeat(this.#pace.pollMs) : IDLE_MS;
+    return hasPart ? msToNextTick(this.#pace.pollMs) : IDLE_MS;
   }
 
   /**

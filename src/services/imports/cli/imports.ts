@@ -12,7 +12,7 @@ import {
   OPERATION_TIMEOUT_MS,
 } from '../../projects/cli/snapshots.js';
 import { readConfiguration } from '../../projects/cli/configuration.js';
-import { optionsOf } from '../../../cli/volume-options.js';
+import { parseOptArguments } from '../../../cli/volume-options.js';
 
 interface ImportOptions {
   readonly opt: readonly string[];
@@ -29,7 +29,7 @@ export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = 
   const request: InputOf<'POST', '/v1/imports/volumes'> = {
     volume,
     from: options.from === undefined ? undefined : await findDirectory(options.from),
-    options: optionsOf(options.opt),
+    options: parseOptArguments(options.opt),
     recreate: options.recreate,
   };
   const begun = await context.admin.post('/v1/imports/volumes', request, CHANGE_TIMEOUT_MS);
@@ -47,7 +47,7 @@ async function importImage(
       exitCodes.usage,
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
-  const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: optionsOf(opt) };
+  const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: parseOptArguments(opt) };
   const { remarks } = await admin.post('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }
@@ -61,7 +61,7 @@ export const importProject: Run<ImportOptions> = async ({ names: [project = ''],
   const request: InputOf<'POST', '/v1/imports/projects'> = {
     project,
     copiedPaths: Object.fromEntries(copied),
-    options: optionsOf(options.opt),
+    options: parseOptArguments(options.opt),
     recreate: options.recreate,
   };
   const begun = await context.admin.post('/v1/imports/projects', request, CHANGE_TIMEOUT_MS);

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import type { InputOf } from '../../../admin/contract.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { asList, asObject, asText } from '../../../lib/json.js';
-import { adviseOnData } from '../../../lib/snapshot-names.js';
+import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import type {
   BegunRollback,
@@ -280,7 +280,7 @@ function listSnapshots({ name, snapshots, damaged }: ListedProject, { quiet }: Q
 
 function notesOnUsability(snapshot: ListedSnapshot): string[] {
   const { name, obstacles, usable, warnings } = snapshot;
-  const onData = usable === 'no' ? adviseOnData(snapshot.intactParts) : '';
+  const onData = usable === 'no' ? describeDataRecovery(snapshot.intactParts) : '';
   return [...obstacles, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
 }
 

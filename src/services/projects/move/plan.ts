@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../../volumes/records/liveness.js';
-import { troubledContainers } from '../../../docker/lifecycle.js';
+import { unhealthyContainers } from '../../../docker/lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { PreflightFinding } from '../sending/findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';
@@ -72,7 +72,7 @@ export async function makePlan(
     const remedy = force || losses.length === 0 ? [] : ['To move it without what is not copied, use --force'];
     throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy].join('\n'));
   }
-  const troubled = await troubledContainers(ctx, deps.engine, bundle.containers);
+  const troubled = await unhealthyContainers(ctx, deps.engine, bundle.containers);
   const notes = [...losses, ...textsOf('note')];
   return { ...copies, phase: 'copying', node, force, bundle, troubled, notes, imageIds: {} };
 }

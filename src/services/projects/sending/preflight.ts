@@ -1,7 +1,7 @@
 /** Finds out whether a project can run on another host, and what it would lack there. Changes nothing. */
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { containersOf, portsOf } from '../../../docker/container-spec.js';
+import { usedContainersOf, portsOf } from '../../../docker/container-spec.js';
 import { isSameImage, runsOn } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
@@ -124,7 +124,7 @@ async function checkContainers(
 function checkReferences({ bundle: { containers }, node, host }: Subject): PreflightFinding[] {
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
   return containers.flatMap(({ name, spec }) => {
-    const findings = containersOf(spec)
+    const findings = usedContainersOf(spec)
       .filter((key) => !isMember(key))
       .map((key) => obstacle(`${name} uses the container ${key}, which is not a part of the project`));
     const pinned = spec.Labels?.['openebs.node'] ?? '';

@@ -1,7 +1,7 @@
 /** What the dashboard shows about snapshots, and its button that takes one. */
 import type { VolumeMessage } from '../../../admin/messages.js';
 import type { AdminClient } from '../../../cli/clients.js';
-import type { Cost, History, PointInTime, VolumeNotes } from '../../../cli/dashboard/messages.js';
+import type { Cost, VolumeHistory, PointInTime, VolumeNotes } from '../../../cli/dashboard/messages.js';
 import type { DashboardPart } from '../../../cli/dashboard/part.js';
 import { size } from '../../../cli/output/table.js';
 import { describeCost, UNASKED_HOLD_MS } from './cost.js';
@@ -42,7 +42,7 @@ async function readCost(admin: AdminClient, volume: string): Promise<Cost> {
   return { text: describeCost(`volume ${volume}`, cost), needsConsent: cost.holdMs > UNASKED_HOLD_MS };
 }
 
-async function readSnapshots(admin: AdminClient, volume: string): Promise<History> {
+async function readSnapshots(admin: AdminClient, volume: string): Promise<VolumeHistory> {
   const { snapshots } = await admin.get('/v1/snapshots', { volume });
   const points = snapshots.map(({ allocatedBytes, createdAt, kind, name }): PointInTime => ({
     name,

@@ -12,7 +12,7 @@ import {
 import { Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
-import { adminClientOf, type Engine } from '../../../../src/cli/clients.js';
+import { adminClientOf, type EngineClient } from '../../../../src/cli/clients.js';
 import { parseCommandLine } from '../../../../src/cli/command-line/parser.js';
 import type { CommandContext, Output } from '../../../../src/cli/command.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -118,7 +118,7 @@ export class RestoreCluster extends UndoCluster {
         ? { operations: await this.operations() }
         : this.on('one', () => this.#answer(path, input));
     });
-    const engine = stub<Engine>({
+    const engine = stub<EngineClient>({
       ask: () => Promise.resolve({ Volumes: [...this.registered.keys()].map((Name) => ({ Name })) }),
     });
     const run = await parsed.command.load();

@@ -16,8 +16,8 @@ import { imitation, ownContainer } from '../../../fakes/own-container.js';
 const sleepers = vi.hoisted(() => new Set<() => void>());
 
 vi.mock('../../../../src/lib/sleep.js', () => ({
-  msToBeat: () => 0,
-  sleepToBeat: (_ms: number, signal?: AbortSignal) =>
+  msToNextTick: () => 0,
+  sleepToNextTick: (_ms: number, signal?: AbortSignal) =>
     new Promise<void>((wake) => {
       sleepers.add(wake);
       signal?.addEventListener('abort', () => {

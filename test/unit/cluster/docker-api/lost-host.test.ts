@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { nameLostHost } from '../../../../src/cluster/docker-api/lost-host.js';
+import { reportLostHost } from '../../../../src/cluster/docker-api/lost-host.js';
 import { connectClient } from '../../../../src/cluster/engines/docker-client.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'lost-'));
@@ -56,7 +56,7 @@ it.each([
     const [collection = '', action = ''] = path.split(/(?=\/)/);
     const [docker, client] = await openPair();
     const [engine, daemon] = await openPair();
-    nameLostHost({ collection, action }, { node: 'n2', name: 'two', peer: null }, client, engine);
+    reportLostHost({ collection, action }, { node: 'n2', name: 'two', peer: null }, client, engine);
     connectClient(client, engine);
     const received = text(docker.on('error', () => undefined));
     if (sent !== '') {

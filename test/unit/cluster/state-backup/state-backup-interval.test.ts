@@ -8,7 +8,7 @@ import { stub } from '../../../support/stub.js';
 vi.mock('../../../../src/lib/sleep.js', async (original) => ({
   ...(await original<typeof Sleep>()),
   sleep: () => Promise.resolve(),
-  sleepToBeat(ms: number) {
+  sleepToNextTick(ms: number) {
     vi.setSystemTime(Date.now() + ms - (Date.now() % ms));
     return Promise.resolve();
   },
