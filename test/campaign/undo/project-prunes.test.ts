@@ -86,11 +86,17 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
 
   it('runs once after an update during whose snapshot a prune has removed it', async () => {
     writeFile(2);
-    await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
+    const update = await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
     await untilIdle();
-    expect((await shop.containers()).split('\n')).toHaveLength(1);
+    // Compose has noted the ID of the pruned container, so it fails, and leaves a successor that has never run.
+    expect(update).toMatchObject({ code: 1, stdout: expect.stringContaining('No such container') as string });
+    expect(await host.ok('ps', '--format', '{{.Names}}', '--filter', 'name=shop-db')).toBe('shop-db-1');
     expect(await stateOfDb()).toBe('true always');
     expect(await inDb('cat /data/word /cache/word')).toBe('new\nkept');
+    await shop.run('docker compose up -d');
+    const [updated = '', ...others] = (await shop.containers()).split('\n');
+    expect(others).toEqual([]);
+    expect(await inside(host, updated, 'echo $VERSION; cat /data/word')).toBe('2\nnew');
   });
 
   it('stays away after "compose down"', async () => {
