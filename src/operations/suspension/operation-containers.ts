@@ -6,7 +6,6 @@ import type { Ctx } from '../../context.js';
 import type { SavedContainer, SavedNetwork } from '../../docker/saved-container.js';
 import { AppError } from '../../errors.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { Operations } from '../operations.js';
 import type { DockerObjects } from './pins.js';
 import type { Resumption, SuspendOptions } from './suspension.js';
 import type { Suspensions, UsersRequest } from './suspensions.js';
@@ -43,7 +42,9 @@ export interface OperationContainersDeps {
   readonly node: string;
   readonly link: Pick<LinkCalls, 'request'>;
   readonly records: Pick<VolumeRecords, 'nodeName'>;
-  readonly operations: Pick<Operations, 'change'>;
+  readonly operations: {
+    change(ctx: Ctx, id: string, change: (now: OperationRecord) => OperationRecord): Promise<unknown>;
+  };
   readonly suspensions: Suspensions;
 }
 

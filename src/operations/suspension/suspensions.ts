@@ -8,6 +8,7 @@
  * - Other hosts can suspend and resume only the users of volumes that their operation has reserved, and the
  *   containers that share the namespaces of these.
  */
+import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { DockerClient } from '../../docker/client.js';
@@ -18,7 +19,6 @@ import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { Operations } from '../operations.js';
 import { type SuspendedContainer, SuspensionFiles } from './files.js';
 import type { Pins } from './pins.js';
 import { type Resumption, type SuspendOptions, Suspension, type SuspensionDeps } from './suspension.js';
@@ -26,7 +26,7 @@ import { type Resumption, type SuspendOptions, Suspension, type SuspensionDeps }
 export interface SuspensionsDeps {
   readonly engine: DockerClient;
   readonly records: Pick<VolumeRecords, 'current' | 'fetch' | 'readableVolume'>;
-  readonly operations: Pick<Operations, 'get'>;
+  readonly operations: { get(ctx: Ctx, id: string): Promise<OperationRecord> };
   readonly events: Pick<OwnEvents, 'note'>;
   readonly paths: Pick<HostPaths, 'view' | 'suspensions'>;
   readonly pins: Pins;

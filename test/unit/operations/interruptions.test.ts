@@ -58,7 +58,7 @@ const BEFORE_STEP = /^before [a-z ]+: |^before project operation$/;
 const LOW_LEVEL = / (file rename|record (write|cache)|count \w+)$|[a-z][A-Z]/;
 /** A dead process can call nothing. */
 const outsideOfPlugins = AsyncLocalStorage.snapshot();
-const POLL_MS = 5;
+const POLL_MS = 15;
 const TIMEOUT_SECONDS = 20;
 
 /**
@@ -77,7 +77,10 @@ async function interrupt(row: Row, { cancels, ends, prunes }: Fault, visited: Se
     victim.host.duringPoint = async (point) => {
       if (LOW_LEVEL.test(point)) return;
       // After a reboot, the engine starts its containers before an operation gets far.
-      if (BEFORE_STEP.test(point)) return void (await restarted);
+      if (BEFORE_STEP.test(point)) {
+        await restarted;
+        return;
+      }
       const place = `${point}, on host ${String(index + 1)}`;
       if (isCanceled || isRestarting || visited.has(place)) return;
       visited.add(place);

@@ -31,7 +31,9 @@ const kind: OperationKind<number> = {
   steps: [
     {
       name: 'working',
-      run: async (caller, { containers, parameters }) => void (await works[parameters]!(containers, caller)),
+      async run(caller, { containers, parameters }) {
+        await works[parameters]!(containers, caller);
+      },
     },
   ],
 };

@@ -112,7 +112,7 @@ export class ProjectCluster {
       const others = [...this[node === 'one' ? 'two' : 'one'].engine.containers.values()];
       const mayRun = others.some(
         ({ isRunning, spec }) =>
-          isRunning || asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'] !== 'no',
+          isRunning || asObject(asObject(spec.HostConfig)['RestartPolicy'])['Name'] !== 'no',
       );
       if (change.startsWith('start ') && mayRun) this.doubleStarts.push(`${node}: ${change}`);
       this.#note(`${node}: ${change}`);

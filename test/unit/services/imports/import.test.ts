@@ -55,7 +55,7 @@ const end = async (host: ImportHost, begun: Promise<BegunImport>) =>
 function expectContainers({ engine, hosts }: ImportHost, locals: readonly string[]): void {
   const states = Object.fromEntries(Array.from(engine.containers, ([name, one]) => [name, one.isRunning]));
   expect(states).toEqual({ db: true, sidecar: true, job: false, web: true });
-  const hostConfigOf = (name: string) => asObject(engine.containers.get(name)!.spec['HostConfig']);
+  const hostConfigOf = (name: string) => asObject(engine.containers.get(name)!.spec.HostConfig);
   expect(hostConfigOf('db')['RestartPolicy']).toEqual({ Name: 'always' });
   expect(hostConfigOf('sidecar')['NetworkMode']).toBe(`container:${engine.containers.get('db')!.id}`);
   expect([...engine.localsOf('db'), ...engine.localsOf('job')]).toEqual(locals);

@@ -44,7 +44,7 @@ function sceneOf(cluster: ProjectCluster, begin: Scene['begin']): Scene {
 
 /** Lets the wait of a snapshot for Compose run out. */
 function skipWaits(): void {
-  if (vi.isMockFunction(performance.now)) return;
+  if (vi.isMockFunction(Reflect.get(performance, 'now'))) return;
   const now = performance.now.bind(performance);
   let skippedMs = 0;
   const mock = vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));

@@ -64,13 +64,11 @@ async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
 
 function changeHostConfig(name: string, more: JsonObject): void {
   const container = cluster.one.engine.containers.get(name)!;
-  container.spec = { ...container.spec, HostConfig: { ...asObject(container.spec['HostConfig']), ...more } };
+  container.spec = { ...container.spec, HostConfig: { ...asObject(container.spec.HostConfig), ...more } };
 }
 
 const policiesOn = (node: Node) =>
-  [...cluster[node].engine.containers.values()].map(
-    ({ spec }) => asObject(spec['HostConfig'])['RestartPolicy'],
-  );
+  [...cluster[node].engine.containers.values()].map(({ spec }) => asObject(spec.HostConfig)['RestartPolicy']);
 const ownTags = (node: Node) =>
   [...cluster[node].engine.tags.keys()].filter((tag) => tag.startsWith('openebs-'));
 const projectFiles = (node: Node) => {
@@ -350,7 +348,7 @@ describe('before anything stops, a move', () => {
     const container = cluster.one.engine.containers.get('shop-db')!;
     container.spec = {
       ...container.spec,
-      Labels: { ...asObject(container.spec['Labels']), 'openebs.node': 'one' },
+      Labels: { ...asObject(container.spec.Labels), 'openebs.node': 'one' },
     };
     expect(await moved()).toContain('shop-db has the label openebs.node=one');
     expect(cluster.two.engine.volumes.get('nfs')).toMatchObject({ DriverOpts: { device: ':/export' } });

@@ -115,7 +115,7 @@ function stateOf() {
         isRunning,
         networks: [...joined.keys()].toSorted(),
         env: spec['Env'],
-        restart: asObject(spec['HostConfig'])['RestartPolicy'],
+        restart: asObject(spec.HostConfig)['RestartPolicy'],
       },
     ] as const;
   });
