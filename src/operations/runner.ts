@@ -217,6 +217,7 @@ class Run {
   /** Runs the remaining steps. Returns the record after the last one of this host, or after a failure or a cancellation. */
   async #advance(life: Ctx, operation: OperationRecord): Promise<OperationRecord> {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
+    let decision: RetryDecision | null = null;
     try {
       const { kind, running } = await this.#prepare(operation);
       if (operation.step === '' && !kind.reservesItself) await this.#reserveWhenFree(ctx, kind);
@@ -227,18 +228,18 @@ class Run {
         const attempts = this.#attempts;
         attempts.begin(kind.name, entered.attempts);
         await failPoint(`before ${kind.name}: ${step.name}`);
-        const decision = await this.#withProgress(life, () => step.run(ctx, running)).then(
+        decision = await this.#withProgress(life, () => step.run(ctx, running)).then(
           () => null,
           (reason: unknown) => attempts.judge(AppError.from(reason), running),
         );
-        // Not awaited, so that the catch clause below does not treat its rejection as a failure of the step.
-        if (decision) return this.#recordFailure(life, decision);
+        if (decision) break;
         await failPoint(`after ${kind.name}: ${step.name}`);
       }
     } catch (reason) {
       life.signal.throwIfAborted();
-      return this.#recordFailure(life, defaultDecision(reason));
+      decision = defaultDecision(reason);
     }
+    if (decision) return this.#recordFailure(life, decision);
     return this.#change(life, (now) =>
       isAdvancing(now) ? { ...now, ending: 'succeeded', canCancel: false } : now,
     );
