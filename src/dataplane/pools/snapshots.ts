@@ -11,6 +11,7 @@
  * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
  */
 import { z } from 'zod';
+import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Replica, ReplicaKey } from './replica.js';
@@ -139,8 +140,6 @@ export interface ExchangedSnapshot {
   readonly fileSystemBytes: number;
 }
 
-export const exchangedShape = z.object({ name: z.string(), fileSystemBytes: z.number() });
-
 /** A point in time of a replica. */
 export interface Snapshot extends SnapshotLabel {
   /** Higher than that of each snapshot that the replica had when this one was taken, whatever the clock says. */
@@ -152,6 +151,28 @@ export interface Snapshot extends SnapshotLabel {
   /** True if it shares no blocks, so that it takes all of `allocatedBytes` from the pool. */
   readonly isCopy: boolean;
 }
+
+const bytes = z.int().nonnegative();
+
+export const snapshotLabelShape = z.object({
+  name: z.string().regex(SNAPSHOT_NAME),
+  kind: z.enum(SNAPSHOT_KINDS),
+  createdAt: z.string(),
+  project: z.string().optional(),
+  periods: z.array(z.string()).readonly().optional(),
+  operation: z.string(),
+  fileSystemBytes: z.number().optional(),
+  exchangedWith: z.object({ name: z.string(), fileSystemBytes: z.number() }).optional(),
+  dataBytes: z.number().optional(),
+  // A parser drops the fields that its shape lacks, so none may be missing here.
+} satisfies Record<keyof SnapshotLabel, z.ZodType>);
+
+export const snapshotShape = snapshotLabelShape.extend({
+  sequence: z.number(),
+  sizeBytes: bytes,
+  allocatedBytes: bytes,
+  isCopy: z.boolean(),
+} satisfies Record<Exclude<keyof Snapshot, keyof SnapshotLabel>, z.ZodType>);
 
 /**
  * Estimates the size of the files in a snapshot. Both figures can be too high: deleted files can stay allocated, and XFS counts its

@@ -1,9 +1,9 @@
 /** The calls between hosts for snapshots. A host calls itself in the same way. */
 import { z } from 'zod';
 import {
-  exchangedShape,
   type Snapshot,
-  SNAPSHOT_KINDS,
+  snapshotLabelShape,
+  snapshotShape,
   type SnapshotCost,
   type SnapshotLabel,
 } from '../../dataplane/pools/snapshots.js';
@@ -59,23 +59,6 @@ const ANSWER_MS = 15_000;
 const volume = z.object({ name: z.string(), id: z.string() });
 const name = z.string().regex(SNAPSHOT_NAME);
 export const attemptKey = z.object({ volume, attempt: z.string() });
-const label = z.object({
-  name,
-  kind: z.enum(SNAPSHOT_KINDS),
-  createdAt: z.string(),
-  project: z.string().optional(),
-  periods: z.array(z.string()).readonly().optional(),
-  operation: z.string(),
-  fileSystemBytes: z.number().optional(),
-  dataBytes: z.number().optional(),
-});
-const snapshot = label.extend({
-  exchangedWith: exchangedShape.optional(),
-  sequence: z.number(),
-  sizeBytes: z.number(),
-  allocatedBytes: z.number(),
-  isCopy: z.boolean(),
-});
 const cost = z.object({ isInstant: z.boolean(), copyBytes: z.number(), holdMs: z.number() });
 const nothing = z.undefined();
 
@@ -151,7 +134,7 @@ export const listRoute: RequestRoute<Listing, Snapshot[]> = {
   name: 'snapshot-list',
   action: 'list the snapshots on',
   input: z.object({ volume, after: z.number() }),
-  output: z.array(snapshot),
+  output: z.array(snapshotShape),
   timeoutMs: ANSWER_MS,
 };
 
@@ -191,7 +174,7 @@ export const renewCaptureRoute: RequestRoute<AttemptKey, number> = {
 export const commitRoute: RequestRoute<Commit, undefined> = {
   name: 'snapshot-commit',
   action: 'save a snapshot on',
-  input: attemptKey.extend({ label, heldMs: z.number() }),
+  input: attemptKey.extend({ label: snapshotLabelShape, heldMs: z.number() }),
   output: nothing,
 };
 

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Replica } from '../../dataplane/pools/replica.js';
-import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/pools/snapshots.js';
+import { type Progress, snapshotShape } from '../../dataplane/pools/snapshots.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import type { TransferDestination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
@@ -44,20 +44,6 @@ const replicaShape: z.ZodType<Replica> = z.object({
   sizeBytes: bytes,
   generation: z.int().positive(),
   isThick: z.boolean(),
-});
-
-const snapshotShape: z.ZodType<Snapshot> = z.object({
-  name: z.string().regex(SNAPSHOT_NAME),
-  kind: z.enum(SNAPSHOT_KINDS),
-  createdAt: z.string(),
-  project: z.string().optional(),
-  periods: z.array(z.string()).optional(),
-  operation: z.string(),
-  fileSystemBytes: z.number().optional(),
-  sequence: z.number(),
-  sizeBytes: bytes,
-  allocatedBytes: bytes,
-  isCopy: z.boolean(),
 });
 
 const offerRoute: RequestRoute<Replica, Offer> = {

@@ -4,25 +4,13 @@ import path from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../lib/attempt.js';
 import { unlessMissing } from '../../../lib/files.js';
-import { exchangedShape, SNAPSHOT_KINDS } from '../snapshots.js';
+import { snapshotShape } from '../snapshots.js';
 
 export const DESCRIPTION_FILE = 'snapshot.json';
 
-export const description = z.object({
+export const description = snapshotShape.extend({
   /** Differs from the name of the directory if somebody has copied or renamed that. */
   name: z.string().optional(),
-  kind: z.enum(SNAPSHOT_KINDS),
-  createdAt: z.string(),
-  project: z.string().optional(),
-  periods: z.array(z.string()).optional(),
-  operation: z.string(),
-  fileSystemBytes: z.number().optional(),
-  exchangedWith: exchangedShape.optional(),
-  dataBytes: z.number().optional(),
-  sequence: z.number(),
-  sizeBytes: z.number(),
-  allocatedBytes: z.number(),
-  isCopy: z.boolean(),
   replacedGeneration: z.number().optional(),
 });
 

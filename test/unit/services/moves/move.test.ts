@@ -55,6 +55,18 @@ it('moves an unused volume with its snapshots in one pass, and leaves nothing be
   expect(cluster.worldOf('one').devices.get(id)?.kind).toBe('iscsi');
 });
 
+it('keeps all that describes a snapshot, because retention decides by it', async () => {
+  await cluster.snapshot('old', 'db');
+  const taken = cluster.worldOf('one').snapshots.get(id)![0]!;
+  const exchangedWith = { name: 'older', fileSystemBytes: 1024 };
+  const snapshot = { ...taken.snapshot, dataBytes: 4096, exchangedWith };
+  cluster.worldOf('one').snapshots.set(id, [{ ...taken, snapshot }]);
+  await cluster.move();
+  expect(cluster.worldOf('two').snapshots.get(id)).toMatchObject([
+    { snapshot: { name: 'old', dataBytes: 4096, exchangedWith } },
+  ]);
+});
+
 it('refuses a pool in which the schedule would take no snapshot, unless it skips already', async () => {
   const change = (changes: Partial<VolumeRecord>) =>
     cluster.on('one', ({ deps }) =>
