@@ -1,6 +1,6 @@
 /**
- * `docker openebs`, a plugin of the docker command. Only the metadata is loaded at the start, because docker asks all its
- * plugins for it before it shows any help.
+ * `docker openebs`, a plugin of the docker command. Only the metadata is loaded at the start, because docker
+ * asks all its plugins for it before it shows any help.
  */
 import { once } from 'node:events';
 import { isatty } from 'node:tty';
@@ -9,7 +9,9 @@ import { isatty } from 'node:tty';
 declare const OPENEBS_VERSION: string | undefined;
 const version = typeof OPENEBS_VERSION === 'string' ? OPENEBS_VERSION : 'unknown';
 
-/** Docker reads this from each plugin before it shows help: https://docs.docker.com/engine/extend/cli_plugins/ */
+/**
+ * Docker reads this from each plugin before it shows help: https://docs.docker.com/engine/extend/cli_plugins/
+ */
 const metadata = {
   SchemaVersion: '0.1.0',
   Vendor: 'openebs',

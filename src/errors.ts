@@ -1,6 +1,6 @@
 /**
- * The folders of src throw only AppErrors to each other, with one of these codes. Adapters translate the errors of libraries
- * and other programs. A message names the object, the cause and the remedy.
+ * The folders of src throw only AppErrors to each other, with one of these codes. Adapters translate the
+ * errors of libraries and other programs. A message names the object, the cause and the remedy.
  */
 export const errorCodes = [
   'invalid_argument', // the request can never succeed

@@ -9,9 +9,9 @@ export const logLevels = ['debug', 'info', 'warn', 'error', 'fatal', 'silent'] a
 export type LogLevel = (typeof logLevels)[number];
 
 /**
- * Writes JSON lines to stdout, because dockerd logs a plugin's stdout with level info and its stderr with level error. Fields
- * have fixed names: requestId volume node target container err durationMs. Secrets must not be logged. As a second protection,
- * known secret fields are redacted.
+ * Writes JSON lines to stdout, because dockerd logs a plugin's stdout with level info and its stderr with
+ * level error. Fields have fixed names: requestId volume node target container err durationMs. Secrets must
+ * not be logged. As a second protection, known secret fields are redacted.
  */
 export function createLog(level: LogLevel, destination?: DestinationStream): Log {
   const options = {

@@ -1,8 +1,8 @@
 /**
  * Entry point of the plugin: socket, settings, application, signals.
  *
- * The engine tries the socket for 10 s. If the plugin is late, the engine disables it, and it stays disabled. A host that boots may
- * be very busy, so no static import of this file may lead to a package.
+ * The engine tries the socket for 10 s. If the plugin is late, the engine disables it, and it stays disabled.
+ * A host that boots may be very busy, so no static import of this file may lead to a package.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
@@ -16,17 +16,23 @@ import { loadPlugins, loadServices, loadSettings } from './services/list.js';
 import { createVolumeDriver } from './volumes/driver/server.js';
 
 /**
- * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volumes/driver/server.ts). The rest is needed to
- * extend the heartbeat: otherwise other hosts would treat this node as unavailable although its containers still run.
+ * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volumes/driver/server.ts). The
+ * rest is needed to extend the heartbeat: otherwise other hosts would treat this node as unavailable although
+ * its containers still run.
  */
 const EXIT_MS = 8500;
 
-/** The engine tries the socket after 0.5, 3.5, 6.5 and 9.5 s. If all tries fail, it sends SIGTERM 3 s later. */
+/**
+ * The engine tries the socket after 0.5, 3.5, 6.5 and 9.5 s. If all tries fail, it sends SIGTERM 3 s later.
+ */
 const LAST_TRY_MS = 9500;
 const SIGTERM_WAIT_MS = 30_000;
 /** The work on the host delays the socket at most until the process has run this long. */
 const LISTEN_BY_MS = 7000;
-/** How long the first calls wait for the list of volumes. Without it, `docker volume ls` shows only what Docker remembers. */
+/**
+ * How long the first calls wait for the list of volumes. Without it, `docker volume ls` shows only what
+ * Docker remembers.
+ */
 const FIRST_CALLS_WAIT_MS = 5000;
 const HOST_ROOT = '/host';
 const SOCKET = '/run/docker/plugins/openebs.sock';
@@ -48,10 +54,12 @@ async function readSettings() {
   } catch (reason) {
     const { message } = AppError.from(reason);
     createLog('info').fatal(message);
-    // Docker will say only that the socket is missing. The command can say why, also after a first installation.
+    // Docker will say only that the socket is missing. The command can say why, also after a first
+    // installation.
     void noteRejectedSettings(view, message).catch(() => undefined);
     if (env['REGISTER_COMMAND'] !== 'no') void registerCommand(view, COMMAND).catch(() => undefined);
-    // The engine would restart a plugin that exits now, and that second start would make the next `docker plugin enable` fail.
+    // The engine would restart a plugin that exits now, and that second start would make the next `docker
+    // plugin enable` fail.
     await delay(SIGTERM_WAIT_MS);
     process.exit(78);
   }
@@ -62,7 +70,8 @@ process.umask(0o077);
 // For tests only: config.json does not offer this setting.
 armFailPoints(env['OPENEBS_FAIL_POINTS']);
 
-// The first process of a container gets no signals without a handler. Until the application runs, there is nothing to close.
+// The first process of a container gets no signals without a handler. Until the application runs, there is
+// nothing to close.
 let onSignal: (signal: string) => void = () => process.exit(0);
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   process.once(signal, () => {
@@ -73,7 +82,8 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
 const services = await loadServices();
 const bootTasks = await Promise.all(services.flatMap((service) => service.boot?.() ?? []));
 
-// New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable` fail.
+// New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable`
+// fail.
 const accepted = readAcceptedSettings(ACCEPTED_SETTINGS, env);
 const { dataDirectory, dockerSocket, registersCommand } = accepted ?? (await readSettings()).config;
 

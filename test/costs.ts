@@ -1,6 +1,7 @@
 /**
- * Prints how end-to-end tests spend their time. Each test file has one line with the number of started hosts, enabled plugins,
- * programs and so on, and their seconds. The columns overlap, because a wait also runs programs.
+ * Prints how end-to-end tests spend their time. Each test file has one line with the number of started hosts,
+ * enabled plugins, programs and so on, and their seconds. The columns overlap, because a wait also runs
+ * programs.
  *
  * Node runs this file directly: node test/costs.ts [FOLDER] [FILES]
  * FILES is the number of files to print, the slowest first (default 15).

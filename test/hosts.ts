@@ -1,6 +1,6 @@
 /**
- * `make hosts`: starts hosts with the plugin that form a cluster, to try things on. Each has its own network, processes, Docker engine, /var/lib
- * and /run. Ends them at the end of the input, and with Ctrl+C.
+ * `make hosts`: starts hosts with the plugin that form a cluster, to try things on. Each has its own network,
+ * processes, Docker engine, /var/lib and /run. Ends them at the end of the input, and with Ctrl+C.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';

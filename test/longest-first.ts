@@ -1,15 +1,15 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /**
- * The order of the projects in `make test`. The tests with real servers come first: they mostly wait, while the
- * build needs the processors, and lab hosts would delay their leases. The many short unit tests fill the workers
- * while the last hosts run.
+ * The order of the projects in `make test`. The tests with real servers come first: they mostly wait, while
+ * the build needs the processors, and lab hosts would delay their leases. The many short unit tests fill the
+ * workers while the last hosts run.
  */
 const PROJECTS = ['integration', 'contract', 'quick', 'unit'];
 
 /**
- * The files of `make test` that take longest in their projects. In a new checkout Vitest knows no durations and
- * starts the largest files first, so a short file with long tests would run alone at the end.
+ * The files of `make test` that take longest in their projects. In a new checkout Vitest knows no durations
+ * and starts the largest files first, so a short file with long tests would run alone at the end.
  */
 const LONGEST = [
   'integration/standalone.test.ts',
@@ -18,7 +18,8 @@ const LONGEST = [
   'integration/hanging-disk.test.ts',
   'contract/registry-backend.test.ts',
   'contract/etcd-faults.test.ts',
-  // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is made.
+  // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is
+  // made.
   'quick/install.test.ts',
   'quick/registry.test.ts',
   'quick/cluster-api.test.ts',
@@ -39,7 +40,10 @@ function rankOf({ moduleId }: TestSpecification): number {
   return rank === -1 ? LONGEST.length : rank;
 }
 
-/** Starts the files of each project together, because only these can share a worker, and its longest ones first. */
+/**
+ * Starts the files of each project together, because only these can share a worker, and its longest ones
+ * first.
+ */
 export class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const placeOf = ({ project }: TestSpecification) => PROJECTS.indexOf(project.name);

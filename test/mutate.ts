@@ -1,12 +1,13 @@
 /**
- * Plants small defects (mutants) in the code of mutation/targets.ts, and lists those that no test notices. `make mutate` runs it.
+ * Plants small defects (mutants) in the code of mutation/targets.ts, and lists those that no test notices.
+ * `make mutate` runs it.
  *
  *   ONLY=WORD   only the source files with that word in their path; separate several words by spaces
  *   AGAIN=1     only the mutants that the last run has not killed
  *   REPORT=1    runs nothing, and prints the results so far
  *
- * The tests first run unchanged, to find out which mutants each of them reaches. Then each mutant gets its fastest tests, more of them in
- * each round, until one fails.
+ * The tests first run unchanged, to find out which mutants each of them reaches. Then each mutant gets its
+ * fastest tests, more of them in each round, until one fails.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

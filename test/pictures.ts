@@ -1,4 +1,6 @@
-/** `make pictures`: takes the screenshot and records the terminal session of README.md, on three real hosts. */
+/**
+ * `make pictures`: takes the screenshot and records the terminal session of README.md, on three real hosts.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { startBrowser, startDashboard } from './support/dashboard.js';
 import { LONG_WAIT_MS } from './support/exec.js';

@@ -1,10 +1,10 @@
 /**
- * Prints the total result of all parts of `make test`. Each part writes these files to a folder: NAME.code (its exit code),
- * NAME.seconds (its duration) and, if it runs tests, NAME.json (Vitest's JSON report).
+ * Prints the total result of all parts of `make test`. Each part writes these files to a folder: NAME.code
+ * (its exit code), NAME.seconds (its duration) and, if it runs tests, NAME.json (Vitest's JSON report).
  *
- * The output lists the skipped tests, the failures and the duration of each part. The last line is "N passed, N failed". A part
- * that fails without a failed test counts as one failure. Each failure includes the first lines of its reason, because often
- * only the end of a run's output is kept.
+ * The output lists the skipped tests, the failures and the duration of each part. The last line is "N passed,
+ * N failed". A part that fails without a failed test counts as one failure. Each failure includes the first
+ * lines of its reason, because often only the end of a run's output is kept.
  *
  * Node runs this file directly: node test/summary.ts FOLDER
  */

@@ -10,8 +10,8 @@ const hosts = {
 };
 
 /**
- * The projects of `make test` share one pool, so they need the same number of workers. Their tests wait half of
- * the time, so it is more than a small machine has processors.
+ * The projects of `make test` share one pool, so they need the same number of workers. Their tests wait half
+ * of the time, so it is more than a small machine has processors.
  */
 const maxWorkers = 5;
 
@@ -59,7 +59,8 @@ export default defineConfig({
           ...hosts,
           name: 'quick',
           include: ['test/quick/**/*.test.ts'],
-          // The import of the plugin's image takes a tenth of the time. The test of the installation covers it, and so does the campaign.
+          // The import of the plugin's image takes a tenth of the time. The test of the installation covers
+          // it, and so does the campaign.
           env: { LAB_OWN_IMAGE: 'imported' },
           setupFiles: ['test/support/wait-for-build.ts'],
           maxWorkers,
@@ -71,7 +72,8 @@ export default defineConfig({
           name: 'campaign',
           include: ['test/campaign/**/*.test.ts'],
           maxWorkers: 3,
-          // Vitest requires different group orders for projects with different numbers of workers, and runs them in sequence.
+          // Vitest requires different group orders for projects with different numbers of workers, and runs
+          // them in sequence.
           sequence: { groupOrder: 1 },
         },
       },

@@ -2,7 +2,10 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-/** The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own line. */
+/**
+ * The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own
+ * line.
+ */
 const layers = [
   ['main', 'cli-main', 'app'],
   ['services'],
@@ -38,7 +41,9 @@ const nameOf = (file) => path.relative(source, file).replace(/\.[jt]sx?$/, '');
 const roomOf = (file) => nameOf(file).split(path.sep)[0];
 const serviceOf = (file) => /^services\/([^/]+)\//.exec(nameOf(file))?.[1];
 const serviceList = path.join(source, 'services/list.ts');
-/** The command is bundled into one file, and must start within 0.1 s. So it loads no package but commander. */
+/**
+ * The command is bundled into one file, and must start within 0.1 s. So it loads no package but commander.
+ */
 const isOfCommand = (file) => /^(cli-main$|cli\/|services\/[^/]+\/cli\/)/.test(nameOf(file));
 const layerOf = (room) => layers.findIndex((names) => names.includes(room));
 
@@ -77,7 +82,10 @@ const LOADED_IMPORT = /(?:^(?:import|export) (?!type )[^;'=]*from |^import |\bim
 const isServiceIndex = (file) => /^services\/[^/]+\/index$/.test(nameOf(file));
 const isPackageOfCommand = (name) => name.startsWith('node:') || name === 'commander';
 
-/** The files through which this import loads a package that the command must not load, and that package; or null. */
+/**
+ * The files through which this import loads a package that the command must not load, and that package; or
+ * null.
+ */
 function findLoadedPackage(file, name, visited = new Set()) {
   if (!name.startsWith('.')) return isPackageOfCommand(name) ? null : [name];
   const loaded = resolveImport(file, name);
@@ -112,7 +120,10 @@ function problemOfImport(file, name, isType) {
   );
 }
 
-/** Returns the listeners that call `check` with each import or re-export of a file, and with the name of its module. */
+/**
+ * Returns the listeners that call `check` with each import or re-export of a file, and with the name of its
+ * module.
+ */
 function onEachImport(check) {
   const listener = (node) => {
     if (typeof node.source?.value === 'string') check(node, node.source.value);
@@ -147,7 +158,9 @@ const imports = {
 /** Finds `from './x.js'` and `import('./x.js')`. Parsing every imported file again would take much longer. */
 const RELATIVE_IMPORT = /(?:\bfrom |\bimport\(?\s*)'(\.[^']*)'/g;
 const resolveImport = (file, name) => path.resolve(path.dirname(file), name).replace(/\.js$/, '.ts');
-/** By file. An editor keeps this process running, so an entry counts only while the file has the same time. */
+/**
+ * By file. An editor keeps this process running, so an entry counts only while the file has the same time.
+ */
 const knownImports = new Map();
 
 function importsOf(file) {
@@ -160,7 +173,10 @@ function importsOf(file) {
   return knownImports.get(file).files;
 }
 
-/** The files through which `from` imports `to`, both included; null if it does not. Skips the files in `visited`, and adds to them. */
+/**
+ * The files through which `from` imports `to`, both included; null if it does not. Skips the files in
+ * `visited`, and adds to them.
+ */
 function findImportChain(from, to, visited) {
   if (from === to) return [to];
   if (visited.has(from)) return null;
@@ -172,7 +188,10 @@ function findImportChain(from, to, visited) {
   return null;
 }
 
-/** No file imports itself through other files. Imports of types count too: a reader has to follow them just the same. */
+/**
+ * No file imports itself through other files. Imports of types count too: a reader has to follow them just
+ * the same.
+ */
 const noCycles = {
   create(context) {
     const visited = new Set();
@@ -189,7 +208,9 @@ const noCycles = {
   },
 };
 
-/** Returns a rule that reports each node that matches one of the selectors, with the message of that selector. */
+/**
+ * Returns a rule that reports each node that matches one of the selectors, with the message of that selector.
+ */
 const forbid = (messages) => ({
   create: (context) =>
     Object.fromEntries(
@@ -205,6 +226,7 @@ export default {
   rules: {
     layers: imports,
     'no-cycles': noCycles,
+    'wrapped-comments': wrappedComments,
     'named-exports': forbid({ ExportDefaultDeclaration: 'named exports only' }),
     'app-errors': forbid({
       "ThrowStatement > NewExpression[callee.name='Error']": 'throw an AppError with a code',

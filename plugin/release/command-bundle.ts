@@ -1,4 +1,7 @@
-/** The command is one bundled file, so only the bundler knows what is in it. The settings are those of plugin/build/cli.sh. */
+/**
+ * The command is one bundled file, so only the bundler knows what is in it. The settings are those of
+ * plugin/build/cli.sh.
+ */
 import { buildSync } from 'esbuild';
 import { globSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * Prints the list of the packages in a part of the release, as CycloneDX 1.6. docs/decisions/packages.md says why no scanner does this.
- * usage: node sbom.ts plugin|registrator|ceph BUILD-FOLDER
+ * Prints the list of the packages in a part of the release, as CycloneDX 1.6. docs/decisions/packages.md says
+ * why no scanner does this. usage: node sbom.ts plugin|registrator|ceph BUILD-FOLDER
  */
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** Shows the cluster and its nodes: from shared state, or from this host's cache if shared state does not answer. */
+/**
+ * Shows the cluster and its nodes: from shared state, or from this host's cache if shared state does not
+ * answer.
+ */
 import { type Ctx, withDeadline } from '../context.js';
 import { isNearlyFull } from '../dataplane/pools/pool-space.js';
 import { AppError } from '../errors.js';
@@ -24,7 +27,9 @@ export interface ClusterViewDeps {
   readonly cache: Pick<RecordCache, 'get' | 'list'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly etcd: StateLocation;
-  /** Null if the plugin does not run its own etcd, or if it only lists volumes because NODE_ID was changed. */
+  /**
+   * Null if the plugin does not run its own etcd, or if it only lists volumes because NODE_ID was changed.
+   */
   readonly formation: ((ctx: Ctx) => Promise<FormationMessage>) | null;
 }
 
@@ -48,7 +53,9 @@ export function createClusterView(deps: ClusterViewDeps, timeoutMs = TIMEOUT_MS)
   };
 }
 
-/** Says why shared state did not answer. After a timeout it prefers the last error of etcd, which says more. */
+/**
+ * Says why shared state did not answer. After a timeout it prefers the last error of etcd, which says more.
+ */
 function problemOf(reason: unknown, { etcd }: ClusterViewDeps): string {
   const { code, message } = AppError.from(reason);
   if (code !== 'deadline_exceeded' || etcd.none === true) return message;

@@ -5,7 +5,8 @@ import { parseDuration } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
 
 /**
- * Selects events from the journals. An undefined field does not restrict the selection, except `limit`: then a default applies.
+ * Selects events from the journals. An undefined field does not restrict the selection, except `limit`: then
+ * a default applies.
  */
 export interface EventsQuery {
   /** Nanoseconds since 1970, like `untilNano`. Events at exactly these times match. */
@@ -63,7 +64,10 @@ function nonEmpty(name: string, text: string): string {
   );
 }
 
-/** Splits at commas. So an action with a comma, such as `exec_start: ls a,b`, is only found by its name, `exec_start`. */
+/**
+ * Splits at commas. So an action with a comma, such as `exec_start: ls a,b`, is only found by its name,
+ * `exec_start`.
+ */
 function listOf(name: string, text: string): string[] {
   return text.split(',').map((one) => nonEmpty(name, one));
 }
@@ -81,8 +85,9 @@ const timePointSyntax =
 const NANOS_PER_MS = 1_000_000n;
 
 /**
- * Converts a point in time, in the forms that `docker events --since` accepts, to nanoseconds since 1970. The result is a bigint,
- * because a number is not precise enough to distinguish two events that follow each other closely. A time before 1970 becomes 0.
+ * Converts a point in time, in the forms that `docker events --since` accepts, to nanoseconds since 1970. The
+ * result is a bigint, because a number is not precise enough to distinguish two events that follow each other
+ * closely. A time before 1970 becomes 0.
  * @param name of the parameter, for the message
  * @param nowMs now, as Date.now(): durations count back from here
  * @throws AppError `invalid_argument` that says what is allowed
@@ -107,7 +112,8 @@ function fromAgo(text: string, nowMs: number): bigint | undefined {
   return Number.isNaN(agoMs) ? undefined : BigInt(nowMs - agoMs) * NANOS_PER_MS;
 }
 
-// A "+" that was not escaped in a query string arrives as a space. So a space before the time zone offset means "+".
+// A "+" that was not escaped in a query string arrives as a space. So a space before the time zone offset
+// means "+".
 const rfc3339 =
   /^(\d{4}-\d\d-\d\d)[Tt](\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(?:[Zz]|([+ -])([01]\d|2[0-3]):([0-5]\d))$/;
 

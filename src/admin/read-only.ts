@@ -1,6 +1,7 @@
 /**
- * The rules of the read-only socket, through which the users of Docker's socket see the state without root. Those users can
- * become root anyway, unless an authorization plugin limits them. In that case they get no answers.
+ * The rules of the read-only socket, through which the users of Docker's socket see the state without root.
+ * Those users can become root anyway, unless an authorization plugin limits them. In that case they get no
+ * answers.
  */
 import express, { type Express } from 'express';
 import { chmodSync, chownSync, lstatSync } from 'node:fs';
@@ -25,7 +26,8 @@ export interface ReadOnlyAccess {
 export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: ReadOnlyAccess): Express {
   const routes = api.routes.filter(({ isReadOnly }) => isReadOnly);
   const paths = new Set(routes.map((route) => route.path));
-  // Do not cache the answer: the engine can get an authorization plugin without a restart. Parallel requests share one query.
+  // Do not cache the answer: the engine can get an authorization plugin without a restart. Parallel requests
+  // share one query.
   let asking: Promise<string | null> | null = null;
   const findAccessProblem = () =>
     (asking ??= authorizationPlugins()
@@ -40,7 +42,8 @@ export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: Re
       }));
   const app = express().disable('x-powered-by');
   app.use(async (request, response, next) => {
-    // A plugin that only lists its volumes lacks most routes. The reason for that helps more than the advice to use sudo.
+    // A plugin that only lists its volumes lacks most routes. The reason for that helps more than the advice
+    // to use sudo.
     const isAccepted = request.method === 'GET' && (paths.has(request.path) || api.refusal !== null);
     const message = isAccepted
       ? await findAccessProblem()
@@ -54,7 +57,8 @@ export function createReadOnlyRouter(api: AdminApi, { authorizationPlugins }: Re
 const ROOT_ONLY = { gid: 0, mode: 0o600 };
 
 /**
- * Gives the read-only socket the group and the mode that Docker's socket has now. If that is missing, only root has access.
+ * Gives the read-only socket the group and the mode that Docker's socket has now. If that is missing, only
+ * root has access.
  * @param listen creates the socket unless it exists
  */
 export async function followEngineSocket(

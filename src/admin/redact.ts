@@ -1,7 +1,9 @@
 /** Removes secrets from the answers of the admin socket. */
 import { isSecretName } from '../lib/secrets.js';
 
-/** Copies a JSON value and replaces secrets at any depth. The name of a field decides whether it is a secret. */
+/**
+ * Copies a JSON value and replaces secrets at any depth. The name of a field decides whether it is a secret.
+ */
 export function redact<Value>(value: Value): Value;
 export function redact(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(redact<unknown>);
@@ -11,7 +13,10 @@ export function redact(value: unknown): unknown {
   );
 }
 
-/** Parses the text of a record and removes secrets. Hides text that is not JSON, because it may contain secrets. */
+/**
+ * Parses the text of a record and removes secrets. Hides text that is not JSON, because it may contain
+ * secrets.
+ */
 export function redactText(text: string): unknown {
   try {
     return redact<unknown>(JSON.parse(text));

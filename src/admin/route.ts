@@ -11,7 +11,9 @@ export interface AdminRoute<
   Output = unknown,
 > {
   readonly method: RouteMethod;
-  /** A part such as `:name` is a field of the input. The other fields are the body of a POST, or the query. */
+  /**
+   * A part such as `:name` is a field of the input. The other fields are the body of a POST, or the query.
+   */
   readonly path: Path;
   readonly input: Shape;
   readonly isReadOnly?: true;

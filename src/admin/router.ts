@@ -86,7 +86,10 @@ const statusOf: Readonly<Record<ErrorCode, number>> = {
   internal: 500,
 };
 
-/** No route matches a request. The answer has its own code, from which the command knows that the plugin is older. */
+/**
+ * No route matches a request. The answer has its own code, from which the command knows that the plugin is
+ * older.
+ */
 class UnknownRoute extends AppError {
   constructor({ method, path }: Request) {
     super('not_found', `there is no ${method} ${path}`);
@@ -97,7 +100,8 @@ function createErrorHandler(log: Log): ErrorRequestHandler {
   return (reason: unknown, request, response, _next) => {
     const error = AppError.from(reason);
     const requestId = randomUUID();
-    // Logs only the pattern of the route or the beginning of the path: the rest can contain the secret of a join token.
+    // Logs only the pattern of the route or the beginning of the path: the rest can contain the secret of a
+    // join token.
     const beginning = request.path.split('/').slice(0, 3).join('/');
     const { path = beginning } = (request.route ?? {}) as { readonly path?: string };
     log.error({ requestId, call: path, err: error }, 'admin request failed');

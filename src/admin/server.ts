@@ -9,12 +9,15 @@ import { type AdminApi, createRouter } from './router.js';
 
 export interface AdminServer {
   /**
-   * Serves on this path until ctx.signal aborts. Retries if it cannot listen, or if the socket or its directory was deleted.
-   * Logs each new problem once.
+   * Serves on this path until ctx.signal aborts. Retries if it cannot listen, or if the socket or its
+   * directory was deleted. Logs each new problem once.
    * @param readOnly also serves the read-only socket
    */
   serve(ctx: Ctx, socketPath: string, readOnly?: ReadOnlyAccess): void;
-  /** Waits briefly for running requests, then closes the sockets. Call it after the signal of `serve` has aborted. */
+  /**
+   * Waits briefly for running requests, then closes the sockets. Call it after the signal of `serve` has
+   * aborted.
+   */
   close(): Promise<void>;
 }
 
@@ -26,7 +29,9 @@ const DRAIN_MS = 1000;
 /** How often to check whether the sockets still exist, and who may use Docker's socket. */
 const CHECK_MS = 5000;
 
-/** Creates the server of the admin API. It has its own socket, separate from the one for Docker's protocol. */
+/**
+ * Creates the server of the admin API. It has its own socket, separate from the one for Docker's protocol.
+ */
 export function createAdminServer(api: AdminApi, checkMs = CHECK_MS): AdminServer {
   const serving: Promise<Server>[] = [];
 

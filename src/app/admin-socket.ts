@@ -57,7 +57,10 @@ export interface Refusing {
 /** Shorter than the time limit of a command, so that its user learns that the engine does not answer. */
 const ENGINE_MS = 15_000;
 
-/** Opens the admin socket and the read-only socket in the background. That never delays the start, because volumes work without them. */
+/**
+ * Opens the admin socket and the read-only socket in the background. That never delays the start, because
+ * volumes work without them.
+ */
 export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Refusing): AdminServer {
   const { host, cluster, volumes, maintenance } = parts;
   const { paths, shared, version } = host;
@@ -125,7 +128,8 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
 }
 
 /**
- * Does not measure the volumes in a remote pool: that takes long for each volume, and the pool may be unavailable.
+ * Does not measure the volumes in a remote pool: that takes long for each volume, and the pool may be
+ * unavailable.
  */
 async function listVolumes(
   volumes: readonly VolumeView[],

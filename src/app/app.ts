@@ -1,9 +1,11 @@
 /**
- * The composition root: puts the parts together, in the order of the start. The files in app/ do that for one part each.
+ * The composition root: puts the parts together, in the order of the start. The files in app/ do that for one
+ * part each.
  *
- * 1. The driver's socket already listens (main.ts), because the engine disables a plugin that listens too late.
- * 2. The plugin reads the disk: mount counts, identity, certificates, the cache of records. From then on, volumes that were
- *    attached before can be mounted again without the network.
+ * 1. The driver's socket already listens (main.ts), because the engine disables a plugin that listens too
+ *    late.
+ * 2. The plugin reads the disk: mount counts, identity, certificates, the cache of records. From then on,
+ *    volumes that were attached before can be mounted again without the network.
  * 3. Everything that needs Docker or etcd starts in the background and is retried until it works.
  */
 import type { TrashRequests } from '../admin/routes/trash.js';
@@ -62,7 +64,10 @@ interface Running {
   readonly admin: AdminServer;
 }
 
-/** Starts the application in the background and retries until it works. Until then, `service` answers the calls. */
+/**
+ * Starts the application in the background and retries until it works. Until then, `service` answers the
+ * calls.
+ */
 export function startApp(config: Config, service: StartingService, environment: AppEnvironment): App {
   const { appDirectory, hostRoot, log, mountRoot, restart, services } = environment;
   const stopping = new AbortController();

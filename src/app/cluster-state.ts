@@ -1,4 +1,7 @@
-/** The second part of the start: opens what this host knows about its cluster. It works while etcd is unavailable. */
+/**
+ * The second part of the start: opens what this host knows about its cluster. It works while etcd is
+ * unavailable.
+ */
 import {
   type DuplicateNode,
   findDuplicateAtStart,
@@ -43,7 +46,9 @@ export interface ClusterState {
   readonly extensions: readonly ClusterExtension[];
 }
 
-/** Loads the cache of records, and starts to follow shared state. The caller closes `liveness` and `cache`. */
+/**
+ * Loads the cache of records, and starts to follow shared state. The caller closes `liveness` and `cache`.
+ */
 export async function openClusterState(
   ctx: Ctx,
   host: Host,
@@ -54,7 +59,8 @@ export async function openClusterState(
   const { state, cache } = await openRecords(ctx, { paths, shared }, extensions);
   const boot = await readBoot(paths);
   const self = { id: node, boot, addresses: readAddresses() };
-  // Without an advertised address, the plugin's etcd listens only on loopback. `cluster init` and `join` restart the plugin.
+  // Without an advertised address, the plugin's etcd listens only on loopback. `cluster init` and `join`
+  // restart the plugin.
   const isAlone = shared.location.none === true || shared.cluster?.membership().advertise === null;
   const duplicate = isAlone ? { host: null, isChecked: true } : await findDuplicateAtStart(ctx, state, self);
   const ownState = rejectWritesOfClone(state, duplicate, self);

@@ -125,7 +125,8 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
 }
 
 /**
- * Tests Docker's disk in the plugin's own directory, which is in Docker's data directory. So the test works without the engine.
+ * Tests Docker's disk in the plugin's own directory, which is in Docker's data directory. So the test works
+ * without the engine.
  */
 function createDiskWatch({ appDirectory, paths }: Host): DiskWatch {
   const testIn = (directory: string) => () => writeTestByte(path.join(directory, 'disk-test'));

@@ -1,5 +1,7 @@
 /**
- * Stops the writes to backing files while a mount hides the whole state directory. The plugin cannot start then, and has no records, so this module finds the writers through the kernel. Otherwise it works like volumes/upkeep/hidden-writes.ts, and uses the same check.
+ * Stops the writes to backing files while a mount hides the whole state directory. The plugin cannot start
+ * then, and has no records, so this module finds the writers through the kernel. Otherwise it works like
+ * volumes/upkeep/hidden-writes.ts, and uses the same check.
  */
 import path from 'node:path';
 import type { Ctx } from '../context.js';
@@ -26,7 +28,8 @@ const TARGET_POOL = '/pool';
 const MESSAGE = 'a mount hides the backing file of the volume: stopped its writes';
 
 /**
- * Cuts off the direct devices whose files are hidden, and removes such targets. Never rejects: each start attempt repeats it.
+ * Cuts off the direct devices whose files are hidden, and removes such targets. Never rejects: each start
+ * attempt repeats it.
  */
 export async function stopWritesBelowState(ctx: Ctx, deps: Deps): Promise<void> {
   const warn = (err: unknown) => {
@@ -61,7 +64,10 @@ async function cutOffDevices(ctx: Ctx, deps: Deps): Promise<void> {
   }
 }
 
-/** Their initiators wait, as during an outage of this host. The plugin creates the targets again when it has started. */
+/**
+ * Their initiators wait, as during an outage of this host. The plugin creates the targets again when it has
+ * started.
+ */
 async function removeTargets(ctx: Ctx, deps: Deps): Promise<void> {
   const removals = (await findRoleProcesses(deps.paths)).map(async ({ root, mounts }) => {
     const pool = mounts.find(({ mountpoint }) => mountpoint === TARGET_POOL);

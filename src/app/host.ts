@@ -98,7 +98,8 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
 }
 
 /**
- * Returns an error handler that makes `service` report what the start is waiting for, and then rethrows the error.
+ * Returns an error handler that makes `service` report what the start is waiting for, and then rethrows the
+ * error.
  */
 export function explain(service: StartingService, what: string): (reason: unknown) => never {
   return (reason) => {

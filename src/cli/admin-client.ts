@@ -14,7 +14,10 @@ export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
 export const READ_ONLY_SOCKET = '/run/openebs-read-only.sock';
 /** This is enough for most requests. Slower ones, such as state backups, set their own `timeoutMs`. */
 const TIMEOUT_MS = 30_000;
-/** `docker plugin enable` returns before the admin socket listens. A command waits for it until it has run this long. */
+/**
+ * `docker plugin enable` returns before the admin socket listens. A command waits for it until it has run
+ * this long.
+ */
 const START_WAIT_MS = 10_000;
 const POLL_MS = 200;
 const PROBE_MS = 3000;

@@ -1,4 +1,7 @@
-/** Finds and reads the configuration and the keyring of a Ceph. No error shows their content, because it may be a key. */
+/**
+ * Finds and reads the configuration and the keyring of a Ceph. No error shows their content, because it may
+ * be a key.
+ */
 import { access, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { plain } from '../lib/text.js';

@@ -2,7 +2,9 @@
 import type { AdminClient, EngineClient } from './clients.js';
 import type { ServiceViews } from './service-views.js';
 
-/** The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts. */
+/**
+ * The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts.
+ */
 export type Run<Options = unknown> = (call: Call<Options>, context: CommandContext) => Promise<Output>;
 
 /** What the user has typed after the name of a command. */

@@ -1,4 +1,7 @@
-/** `context update` makes Docker contexts, so that `docker --context web2` uses the engine of host web2, and `--context openebs` all. */
+/**
+ * `context update` makes Docker contexts, so that `docker --context web2` uses the engine of host web2, and
+ * `--context openebs` all.
+ */
 import { appendFile, lstat, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import {
@@ -53,10 +56,12 @@ export async function writeContexts(
 }
 
 /**
- * Lets the plugin update these contexts whenever it starts, and when a host joins or leaves. Does nothing without CLUSTER_API.
+ * Lets the plugin update these contexts whenever it starts, and when a host joins or leaves. Does nothing
+ * without CLUSTER_API.
  * @param list the file in which the plugin finds the folders
  * @param top the last of the parent directories that are checked
- * @throws Failure if another user could replace the folder: the plugin would then write as root wherever a link of that user points
+ * @throws Failure if another user could replace the folder: the plugin would then write as root wherever a
+ * link of that user points
  */
 export async function followContexts(
   dockerConfig: string,
@@ -79,8 +84,8 @@ export async function followContexts(
 }
 
 /**
- * Finds the first of a directory and its parents that is a link, or that another user can change. That includes /tmp, whose
- * contents expire.
+ * Finds the first of a directory and its parents that is a link, or that another user can change. That
+ * includes /tmp, whose contents expire.
  */
 async function findOpenDirectory(directory: string, top: string): Promise<string | null> {
   const { mode, uid } = await lstat(directory);
@@ -101,7 +106,8 @@ async function findHosts(sockets: string): Promise<readonly string[]> {
 
 /**
  * Creates the folder of the contexts, and returns its path.
- * @throws Failure if the configuration belongs to another user, as it can with `sudo`: that user could no longer use it
+ * @throws Failure if the configuration belongs to another user, as it can with `sudo`: that user could no
+ * longer use it
  */
 async function makeFolder(dockerConfig: string): Promise<string> {
   const found = (await stat(dockerConfig).catch(() => null)) ?? (await stat(path.dirname(dockerConfig)));

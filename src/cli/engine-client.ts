@@ -24,7 +24,9 @@ export function createEngineClient(endpoint: string): EngineClient {
   };
 }
 
-/** Sends a request to the engine, with a version of the API that the engine speaks. Rejects like `askSocket`. */
+/**
+ * Sends a request to the engine, with a version of the API that the engine speaks. Rejects like `askSocket`.
+ */
 export async function askEngine(
   socketPath: string,
   request: SocketRequest,
@@ -43,7 +45,10 @@ export interface InstalledPlugin {
   readonly Config?: { readonly Interface?: { readonly Socket?: string } };
 }
 
-/** Finds the openebs plugin under any name, preferring an enabled one. Resolves to null if it is not installed. */
+/**
+ * Finds the openebs plugin under any name, preferring an enabled one. Resolves to null if it is not
+ * installed.
+ */
 export async function findPlugin(engine: EngineClient): Promise<InstalledPlugin | null> {
   const ours = await listPlugins(engine);
   return ours.find(({ Enabled }) => Enabled) ?? ours[0] ?? null;

@@ -7,7 +7,9 @@ export interface InspectOptions {
   readonly pretty: boolean;
 }
 
-/** Shows the objects that exist, as JSON like docker's own `inspect`. Reports each name that does not exist. */
+/**
+ * Shows the objects that exist, as JSON like docker's own `inspect`. Reports each name that does not exist.
+ */
 export function showFound<Thing extends object>(
   call: Call<InspectOptions>,
   results: readonly (Thing | Failure)[],
@@ -26,7 +28,8 @@ export function showFound<Thing extends object>(
 }
 
 /**
- * Sends a request for each object that the user names. Continues after a failure, unless the plugin does not answer.
+ * Sends a request for each object that the user names. Continues after a failure, unless the plugin does not
+ * answer.
  * @param field lists the objects whose request has succeeded in the JSON output
  */
 export async function forEachName(

@@ -1,4 +1,7 @@
-/** `logs` shows the logs of the containers of all hosts. It uses the Docker API of the cluster, like `docker --context openebs`. */
+/**
+ * `logs` shows the logs of the containers of all hosts. It uses the Docker API of the cluster, like `docker
+ * --context openebs`.
+ */
 import { text } from 'node:stream/consumers';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../docker/container-labels.js';
 import { type LogLine, type LogQuery, readJson, readLogs } from '../docker/container-logs.js';
@@ -118,8 +121,8 @@ function parseSince(given: string): string {
 const COLOURS = /\x1b\[[\d;:]*m/g;
 
 /**
- * Formats a line with its line break. It drops colours and escapes all other control characters except tabs: with a carriage
- * return or an escape sequence, a container could overwrite its name and pose as another one.
+ * Formats a line with its line break. It drops colours and escapes all other control characters except tabs:
+ * with a carriage return or an escape sequence, a container could overwrite its name and pose as another one.
  */
 export function formatLine(
   { format, timestamps }: Pick<Call<LogsOptions>['options'], 'format' | 'timestamps'>,

@@ -37,7 +37,9 @@ export const drainNode: Run<DrainOptions> = async (call, context) => {
   return { document, text: `host ${found.shown} ${text}\n`, notes };
 };
 
-/** Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures. */
+/**
+ * Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures.
+ */
 export async function warnOfFewerVoters(
   { admin }: CommandContext,
   { node, nodes }: FoundNode,
@@ -66,7 +68,10 @@ export const removeNode: Run<RemoveOptions> = async (call, context) => {
 /** This is longer than a lost host can keep the manager lock. */
 const MEMBER_MS = 30_000;
 
-/** Waits until the etcd member of a removed host is gone too, so that the next command finds none. Returns notes for the user. */
+/**
+ * Waits until the etcd member of a removed host is gone too, so that the next command finds none. Returns
+ * notes for the user.
+ */
 async function untilMemberIsGone(context: CommandContext, removed: string): Promise<string[]> {
   try {
     await waitFor(context, {

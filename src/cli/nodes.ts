@@ -30,7 +30,10 @@ export function askNodes({ admin }: Pick<CommandContext, 'admin'>): Promise<Node
   return admin.get('/v1/nodes');
 }
 
-/** Finds a node by its name, its ID, or the start of its ID. Returns a Failure unless exactly one node matches. */
+/**
+ * Finds a node by its name, its ID, or the start of its ID. Returns a Failure unless exactly one node
+ * matches.
+ */
 export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessage | Failure {
   const nameOf = namesOfNodes(nodes);
   const exact = nodes.find(({ id }) => id === name) ?? nodes.find(({ id }) => nameOf(id) === name);

@@ -32,7 +32,8 @@ export function followOperation(
 }
 
 /**
- * Follows an operation that moves data, which can take days. So it has no time limit, and prints why the plugin retries a step.
+ * Follows an operation that moves data, which can take days. So it has no time limit, and prints why the
+ * plugin retries a step.
  */
 export function followMove(context: CommandContext, id: string): Promise<OperationMessage> {
   let printed = '';

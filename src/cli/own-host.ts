@@ -1,6 +1,7 @@
 /**
- * `docker openebs` manages the host on which it runs, whatever engine docker uses. So it refuses to run if the user has pointed
- * docker at another host: `docker --context web2 openebs cluster leave` must not take this host out of the cluster.
+ * `docker openebs` manages the host on which it runs, whatever engine docker uses. So it refuses to run if
+ * the user has pointed docker at another host: `docker --context web2 openebs cluster leave` must not take
+ * this host out of the cluster.
  */
 import { realpath } from 'node:fs/promises';
 import { hostname } from 'node:os';
@@ -31,7 +32,8 @@ function thisHost(): OwnHost {
 }
 
 /**
- * Returns the engine of this host. If docker uses one of the plugin's own sockets, returns the default engine, because those sockets close when the plugin stops.
+ * Returns the engine of this host. If docker uses one of the plugin's own sockets, returns the default
+ * engine, because those sockets close when the plugin stops.
  * @param chosen the engine that docker uses
  * @throws Failure `unreachable` if that engine is not known to be the one of this host
  */
@@ -76,7 +78,8 @@ async function resolved(file: string): Promise<string> {
 }
 
 /**
- * True if the plugin is installed in another engine than the chosen one. Compares engine IDs, because host names are not unique, and a host can have several engines.
+ * True if the plugin is installed in another engine than the chosen one. Compares engine IDs, because host
+ * names are not unique, and a host can have several engines.
  */
 async function isPluginInOtherEngine(defaultEngine: EngineClient, chosenId: string): Promise<boolean> {
   try {

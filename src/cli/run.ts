@@ -86,7 +86,8 @@ async function run(program: CliProcess): Promise<ExitCode> {
   const target = command.name === 'completion' ? { context: 'default' } : globals;
   // This comes first: for the engine of another host, the same command with sudo would act on the wrong host.
   const context = await createContext(program, target, call.options.socket);
-  // With --socket, the permissions of that socket decide. `install` has its own message, because its user has typed install.sh.
+  // With --socket, the permissions of that socket decide. `install` has its own message, because its user has
+  // typed install.sh.
   const isLimited = !program.isRoot && call.options.socket === undefined && command.name !== 'install';
   if (isLimited && !isReadOnlyCall(command, call)) throw needsRoot('this command needs root', withSudo(rest));
   const output = await runCommand(call, context);

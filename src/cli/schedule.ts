@@ -1,4 +1,7 @@
-/** `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the default placement. */
+/**
+ * `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the
+ * default placement.
+ */
 import { json } from 'node:stream/consumers';
 import { PROJECT_LABEL } from '../docker/container-labels.js';
 import { splitPair } from '../lib/text.js';

@@ -12,7 +12,10 @@ export interface SocketRequest {
   readonly body?: string;
 }
 
-/** Sends one HTTP request to a unix socket. Rejects with the system's error, or with code ETIMEDOUT after `timeoutMs`. */
+/**
+ * Sends one HTTP request to a unix socket. Rejects with the system's error, or with code ETIMEDOUT after
+ * `timeoutMs`.
+ */
 export async function askSocket(
   socketPath: string,
   { method, path, body }: SocketRequest,

@@ -1,5 +1,6 @@
 /**
- * Explains why nothing answers at the admin socket and what to do. Asks the engine whether the plugin is installed and enabled.
+ * Explains why nothing answers at the admin socket and what to do. Asks the engine whether the plugin is
+ * installed and enabled.
  */
 import { UNINSTALL_SCRIPT } from '../lib/command-files.js';
 import { exists } from '../lib/files.js';
@@ -98,7 +99,8 @@ async function describeLeftovers(): Promise<string> {
 }
 
 /**
- * Returns what the plugin's start is waiting for. The driver's socket listens first, and reports that to Docker.
+ * Returns what the plugin's start is waiting for. The driver's socket listens first, and reports that to
+ * Docker.
  */
 async function askDriver(engine: EngineClient): Promise<string | null> {
   const answer = await engine.ask('/volumes').catch(() => null);

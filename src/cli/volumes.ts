@@ -75,7 +75,8 @@ const filters: Readonly<Record<string, Matches>> = {
 };
 
 /**
- * Combines the values of `--filter`. Filters with the same key are alternatives; filters with different keys must all match.
+ * Combines the values of `--filter`. Filters with the same key are alternatives; filters with different keys
+ * must all match.
  * @throws Failure `usage` for an invalid filter
  */
 function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volume: Filtered) => boolean {

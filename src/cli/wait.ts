@@ -9,9 +9,15 @@ export interface Wait<Seen> {
   poll(timeoutMs: number): Promise<Seen>;
   /** Describes for the user what is in progress, never as an error; null if everything is done. */
   missing(seen: Seen): string | null;
-  /** Why it is not done yet, if known. Shown only after the timeout: a service that is starting fails in many harmless ways. */
+  /**
+   * Why it is not done yet, if known. Shown only after the timeout: a service that is starting fails in many
+   * harmless ways.
+   */
   reason?(seen: Seen): string | null;
-  /** True if the caller undoes the change after a timeout. Otherwise the plugin continues, and the error says so. */
+  /**
+   * True if the caller undoes the change after a timeout. Otherwise the plugin continues, and the error says
+   * so.
+   */
   readonly isUndone?: boolean;
 }
 
@@ -23,8 +29,8 @@ const HINT_AFTER_MS = 60_000;
 const HINT = 'still working; "docker openebs status" in another terminal shows the details';
 
 /**
- * Polls until nothing is missing, and resolves to the last answer. It continues after a Failure, because a plugin that restarts
- * does not answer at first, and then is not ready.
+ * Polls until nothing is missing, and resolves to the last answer. It continues after a Failure, because a
+ * plugin that restarts does not answer at first, and then is not ready.
  * @throws Failure after the timeout, with what is still missing
  */
 export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): Promise<Seen> {
@@ -33,7 +39,8 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
   let answerMs = 0;
   for (;;) {
     const askedAt = performance.now();
-    // The last poll too must have time for a slow answer. Otherwise the error would say that the plugin does not answer.
+    // The last poll too must have time for a slow answer. Otherwise the error would say that the plugin does
+    // not answer.
     const limitMs = Math.max(POLL_MS, 2 * answerMs, begin + wait.timeoutMs - askedAt);
     const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, limitMs)).catch(asFailure);
     answerMs = performance.now() - askedAt;
@@ -51,7 +58,9 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
   }
 }
 
-/** Returns a function that prints each text only once. Texts that differ only in numbers count as the same. */
+/**
+ * Returns a function that prints each text only once. Texts that differ only in numbers count as the same.
+ */
 function printEachOnce(context: CommandContext): (text: string) => void {
   const printed = new Set<string>();
   return (text) => {

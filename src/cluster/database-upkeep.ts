@@ -1,12 +1,17 @@
 /**
- * Makes a full etcd (alarm NOSPACE) writable again. Never writes to it, because a full etcd rejects each put and each new lease.
+ * Makes a full etcd (alarm NOSPACE) writable again. Never writes to it, because a full etcd rejects each put
+ * and each new lease.
  *
  * INVARIANTS
- * - A member does not answer while it is defragmented. So only one is defragmented at a time, the leader last.
- * - Defragmentation waits for unreachable voters, but not for dead ones: the manager cannot remove them while etcd is full.
- * - The alarm is cleared only after each database is below the limit. Otherwise the next write would raise it again.
+ * - A member does not answer while it is defragmented. So only one is defragmented at a time, the leader
+ *   last.
+ * - Defragmentation waits for unreachable voters, but not for dead ones: the manager cannot remove them while
+ *   etcd is full.
+ * - The alarm is cleared only after each database is below the limit. Otherwise the next write would raise it
+ *   again.
  *
- * etcd compares its quota with the size of the database file, not with the data in it. Source: its package etcdserver, quota.go.
+ * etcd compares its quota with the size of the database file, not with the data in it. Source: its package
+ * etcdserver, quota.go.
  */
 import { type Ctx, withDeadline } from '../context.js';
 import { hasCode } from '../errors.js';
@@ -27,7 +32,10 @@ export interface DatabaseUpkeepDeps {
   readonly now?: () => number;
 }
 
-/** Pause after an attempt without success. After a timeout, a member may still be working on its defragmentation. */
+/**
+ * Pause after an attempt without success. After a timeout, a member may still be working on its
+ * defragmentation.
+ */
 const RETRY_MS = 5 * 60_000;
 const COUNT_MS = 10_000;
 const PROBLEM = 'etcd is out of space';
@@ -122,7 +130,8 @@ export class DatabaseUpkeep {
   async #shrink(ctx: Ctx, member: MemberView): Promise<MemberStatus> {
     const { members } = this.#deps;
     const status = await members.status(ctx, member.clientUrl);
-    // etcd reports the used space late. So the first attempt defragments also if the data itself seems too large.
+    // etcd reports the used space late. So the first attempt defragments also if the data itself seems too
+    // large.
     const canHelp = status.dbBytesInUse <= this.#limit || this.#fullReport === null;
     if (status.dbBytes <= this.#limit || !canHelp) return status;
     this.#begin(ctx, 'defragment', `${PROBLEM}: defragmenting the member on ${memberName(member)}`);
@@ -192,8 +201,8 @@ function mebibytes(bytes: number): string {
 }
 
 /**
- * Decides whether this host repairs a full etcd. That is the host with the manager lock, or the one with the leader if etcd is
- * too full for anybody to take the lock.
+ * Decides whether this host repairs a full etcd. That is the host with the manager lock, or the one with the
+ * leader if etcd is too full for anybody to take the lock.
  */
 export async function isUpkeepHost(
   ctx: Ctx,

@@ -1,4 +1,7 @@
-/** Checks which ports of the other hosts this host can reach, and compares their clocks. Checks all hosts at the same time. */
+/**
+ * Checks which ports of the other hosts this host can reach, and compares their clocks. Checks all hosts at
+ * the same time.
+ */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { type Ctx, withDeadline } from '../context.js';

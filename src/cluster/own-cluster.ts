@@ -1,5 +1,6 @@
 /**
- * The etcd that the plugin runs itself: the connection to it, the member on this host, and this host's role in the cluster.
+ * The etcd that the plugin runs itself: the connection to it, the member on this host, and this host's role
+ * in the cluster.
  */
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
@@ -43,7 +44,8 @@ function certificatesOf({ paths }: OwnClusterParts, { advertise }: Membership): 
 }
 
 /**
- * Runs an operation on the directory of the certificates. In errors, replaces the directory with its path on the host, which users know.
+ * Runs an operation on the directory of the certificates. In errors, replaces the directory with its path on
+ * the host, which users know.
  */
 async function withDirectory<T>(paths: HostPaths, operation: (directory: string) => Promise<T>): Promise<T> {
   const directory = paths.view(paths.certificates);
@@ -63,7 +65,9 @@ export class OwnCluster {
   readonly state: State;
   readonly tokens: Tokens;
   readonly stateBackups: StateBackups;
-  /** While this host leaves its cluster, the manager removes its etcd member, and it must not register again. */
+  /**
+   * While this host leaves its cluster, the manager removes its etcd member, and it must not register again.
+   */
   isLeaving = false;
   readonly #parts: OwnClusterParts;
   readonly #etcd: EtcdState;
@@ -174,8 +178,8 @@ export class OwnCluster {
   }
 
   /**
-   * Renews the certificates of this host. Only one renewal runs at a time. Otherwise one that has read the files before a
-   * rotation step would undo that step.
+   * Renews the certificates of this host. Only one renewal runs at a time. Otherwise one that has read the
+   * files before a rotation step would undo that step.
    */
   #renewCertificates({ signal }: Ctx, first?: () => Promise<void>): Promise<void> {
     return this.#mutex.run('certificates', signal, async () => {
@@ -210,7 +214,9 @@ export class OwnCluster {
     this.#etcd.moveTo(endpoints);
   }
 
-  /** Starts the tasks of a host in a cluster; null for a host that runs alone. Runs until the signal aborts. */
+  /**
+   * Starts the tasks of a host in a cluster; null for a host that runs alone. Runs until the signal aborts.
+   */
   startFormation(ctx: Ctx, deps: FormationDeps): Formation | null {
     const { advertise } = this.#membership.current;
     if (advertise === null) return null;
@@ -243,7 +249,8 @@ type FormationDeps = Pick<
 >;
 
 /**
- * Adds a hint to errors if the disk of this host is full. etcd then stops at its next write, and its callers would only see a timeout.
+ * Adds a hint to errors if the disk of this host is full. etcd then stops at its next write, and its callers
+ * would only see a timeout.
  */
 export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = readFreeBytes): State {
   const { readAll } = state;

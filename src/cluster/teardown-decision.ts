@@ -1,7 +1,8 @@
 /**
- * Decides to take the whole cluster down. Rejects this while containers use volumes. Without `force`, also rejects it while a
- * host is unavailable, because its containers may use volumes. The decision has three steps: write a request with a lease,
- * check the volumes again, confirm the request. While a request exists, no host can attach a volume, so the check misses none.
+ * Decides to take the whole cluster down. Rejects this while containers use volumes. Without `force`, also
+ * rejects it while a host is unavailable, because its containers may use volumes. The decision has three
+ * steps: write a request with a lease, check the volumes again, confirm the request. While a request exists,
+ * no host can attach a volume, so the check misses none.
  */
 import { randomUUID } from 'node:crypto';
 import type { Ctx } from '../context.js';

@@ -41,21 +41,26 @@ const IDLE_MS = 60_000;
 const STEP_TIMEOUT_MS = 30_000;
 /** etcd keeps running for this time, so that all hosts and the command can read the result. */
 const GRACE_MS = 5000;
-/** If etcd does not answer for this long after this host has reported, the other hosts have finished and stopped etcd. */
+/**
+ * If etcd does not answer for this long after this host has reported, the other hosts have finished and
+ * stopped etcd.
+ */
 const SILENCE_MS = 30_000;
 const DRAIN_SECONDS = 5;
 
 /**
- * This host's part in taking its cluster down. While etcd still runs, the host removes its targets and initiators, and reports that.
- * When all hosts have reported, the plugin restarts, and the next process (transition.ts) removes etcd and disables the plugin.
- * When the plugin is enabled again, the decision is still in etcd. Then the first host that has carried it out deletes it.
+ * This host's part in taking its cluster down. While etcd still runs, the host removes its targets and
+ * initiators, and reports that. When all hosts have reported, the plugin restarts, and the next process
+ * (transition.ts) removes etcd and disables the plugin. When the plugin is enabled again, the decision is
+ * still in etcd. Then the first host that has carried it out deletes it.
  */
 export class HostTeardown {
   readonly #deps: HostTeardownDeps;
   #current: TeardownRecord | null = null;
   #hasReported = false;
   /**
-   * Purging shared pools can exceed the time limit of a step. If each step repeated it, this host would never report.
+   * Purging shared pools can exceed the time limit of a step. If each step repeated it, this host would never
+   * report.
    */
   #hasPurgedShared = false;
   #isIdle = false;
@@ -163,7 +168,10 @@ export class HostTeardown {
     restart('the cluster is being taken down');
   }
 
-  /** Logs each new problem once. Without a teardown, other parts of the plugin already log that etcd does not answer. */
+  /**
+   * Logs each new problem once. Without a teardown, other parts of the plugin already log that etcd does not
+   * answer.
+   */
   #logFailure(ctx: Ctx, failure: AppError): void {
     if (this.#current === null || failure.message === this.#lastProblem || ctx.signal.aborted) return;
     this.#lastProblem = failure.message;
@@ -171,15 +179,18 @@ export class HostTeardown {
   }
 }
 
-/** Deletes the data of the volumes that this host stores, and its trash. Data without a record stays: it may be somebody's only copy. */
+/**
+ * Deletes the data of the volumes that this host stores, and its trash. Data without a record stays: it may
+ * be somebody's only copy.
+ */
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.volumes);
   for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
     // Skip an invalid ID: the pool would reject it, and the teardown would never end.
     if (!VOLUME_ID.test(record.id)) continue;
     for (const replica of record.replicas.filter((one) => one.node === node)) {
-      // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
-      // nothing to delete: the data stays on that disk, without a record.
+      // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted
+      // there, this finds nothing to delete: the data stays on that disk, without a record.
       if (record.status === 'ready') await requireDirectory(paths, replica.pool);
       await deleteBacking(paths, { pool: replica.pool, volumeId: record.id });
     }
@@ -189,7 +200,9 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
 }
 
 /**
- * Deletes the recorded data in shared pools, including their trash. Each host tries it, because any other host may be unavailable. If a deletion fails, the data stays in its pool: a teardown cannot be canceled, so it must finish. Skips the volumes in use by a host that does not take part.
+ * Deletes the recorded data in shared pools, including their trash. Each host tries it, because any other
+ * host may be unavailable. If a deletion fails, the data stays in its pool: a teardown cannot be canceled, so
+ * it must finish. Skips the volumes in use by a host that does not take part.
  */
 async function deleteSharedVolumes(
   ctx: Ctx,

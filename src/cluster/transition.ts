@@ -1,7 +1,7 @@
 /**
- * Changes after which this host no longer uses its current etcd: join, leave, recover and teardown. The running plugin writes
- * the decision to one file and restarts. The next start carries it out before anything else uses the old etcd. All steps can
- * run again, so after a crash the next start begins with the first one.
+ * Changes after which this host no longer uses its current etcd: join, leave, recover and teardown. The
+ * running plugin writes the decision to one file and restarts. The next start carries it out before anything
+ * else uses the old etcd. All steps can run again, so after a crash the next start begins with the first one.
  */
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import { z } from 'zod';

@@ -1,7 +1,9 @@
 /**
- * Remembers that settings are valid, so that the next start need not check them before its socket listens (main.ts).
+ * Remembers that settings are valid, so that the next start need not check them before its socket listens
+ * (main.ts).
  *
- * The file belongs in the plugin's own file system. An upgrade replaces that, so each version checks the settings itself.
+ * The file belongs in the plugin's own file system. An upgrade replaces that, so each version checks the
+ * settings itself.
  */
 import { readFileSync } from 'node:fs';
 import { attempt } from '../lib/attempt.js';

@@ -31,7 +31,10 @@ import { parsePlacementDefaults } from '../lib/placement.js';
 import { formatSize } from '../lib/size.js';
 import { logLevels } from '../log.js';
 
-/** The part of config.json, Docker's description of the plugin, that lists the settings of `docker plugin set`. */
+/**
+ * The part of config.json, Docker's description of the plugin, that lists the settings of `docker plugin
+ * set`.
+ */
 interface PluginConfig {
   readonly env: readonly { readonly name: string; readonly value: string; readonly description: string }[];
 }
@@ -40,7 +43,10 @@ const pluginConfig = JSON.parse(
   readFileSync(new URL('../../config.json', import.meta.url), 'utf8'),
 ) as PluginConfig;
 
-/** Returns config.json with the settings of the services. The build gives this to Docker, and docs/settings.md has its table. */
+/**
+ * Returns config.json with the settings of the services. The build gives this to Docker, and docs/settings.md
+ * has its table.
+ */
 export function pluginConfigWith(ofServices: readonly Setting<unknown>[]): PluginConfig {
   const added = ofServices.map(({ name, description, fallback }) => ({
     name,
@@ -51,7 +57,10 @@ export function pluginConfigWith(ofServices: readonly Setting<unknown>[]): Plugi
   return { ...pluginConfig, env: [...pluginConfig.env, ...added] };
 }
 
-/** The settings of the plugin, checked and converted. Paths are those on the host: `HostPaths.view` converts them for the plugin. */
+/**
+ * The settings of the plugin, checked and converted. Paths are those on the host: `HostPaths.view` converts
+ * them for the plugin.
+ */
 export interface Config extends VolumeConfig {
   readonly logLevel: (typeof logLevels)[number];
   /** Empty: the ID of the engine. */
@@ -109,7 +118,10 @@ interface EtcdConfig {
   readonly keyFile: string | undefined;
   readonly user: string | undefined;
   readonly passwordFile: string | undefined;
-  /** Client port of the plugin's own etcd. The next port is its peer port, the one after that is for the link between hosts. */
+  /**
+   * Client port of the plugin's own etcd. The next port is its peer port, the one after that is for the link
+   * between hosts.
+   */
   readonly port: number;
 }
 
@@ -144,7 +156,10 @@ interface VolumeConfig {
   readonly trashKeepMs: number;
   /** How long the heartbeat outlives a host that fails. */
   readonly heartbeatMs: number;
-  /** How long the heartbeat of a host must have been gone before others take over. With `heartbeatMs`, it adds up to FAILOVER_AFTER. */
+  /**
+   * How long the heartbeat of a host must have been gone before others take over. With `heartbeatMs`, it adds
+   * up to FAILOVER_AFTER.
+   */
   readonly failoverAfterMs: number;
 }
 
@@ -243,7 +258,8 @@ function readVolumeSettings(read: Read): VolumeConfig {
 }
 
 /**
- * Splits FAILOVER_AFTER into the lease time and a grace time. etcd counts a lease in whole seconds. The grace time lets a host that has lost its lease write a new heartbeat.
+ * Splits FAILOVER_AFTER into the lease time and a grace time. etcd counts a lease in whole seconds. The grace
+ * time lets a host that has lost its lease write a new heartbeat.
  */
 function splitFailoverTime(totalMs: number): Pick<VolumeConfig, 'heartbeatMs' | 'failoverAfterMs'> {
   const heartbeatMs = Math.min(HEARTBEAT_MS, Math.ceil((totalMs * 0.75) / 1000) * 1000);

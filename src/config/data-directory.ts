@@ -1,8 +1,10 @@
 /**
- * Decides about the setting DATA_DIR, for the installer and for the plugin, which mounts that directory at the state directory
- * (app/startup/data-directory.ts).
+ * Decides about the setting DATA_DIR, for the installer and for the plugin, which mounts that directory at
+ * the state directory (app/startup/data-directory.ts).
  *
- * Both directories get a note with the setting. The note below the mount becomes visible if the disk is missing, or if the plugin was reinstalled without its settings. It keeps the host from starting as a new, empty one.
+ * Both directories get a note with the setting. The note below the mount becomes visible if the disk is
+ * missing, or if the plugin was reinstalled without its settings. It keeps the host from starting as a new,
+ * empty one.
  */
 import { readdir, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -27,7 +29,10 @@ export interface DataMount {
   readonly state: HostFile;
   /** The directory is empty, or does not exist yet. */
   readonly isNew: boolean;
-  /** The mounts in the state directory, relative to it, such as the disk of a pool from /etc/fstab. They move onto the new mount. */
+  /**
+   * The mounts in the state directory, relative to it, such as the disk of a pool from /etc/fstab. They move
+   * onto the new mount.
+   */
   readonly carried: readonly string[];
 }
 
@@ -35,7 +40,8 @@ export interface DataMount {
  * Returns what to mount; null if the host has no data directory, or has mounted it. Changes nothing.
  * @param view converts a path on the host to the path in this process
  * @param setting the value of DATA_DIR; undefined: the directory in the note, if there is one
- * @throws `unavailable` with the remedy if the mount would hide data, or if the directory is missing or has files of others
+ * @throws `unavailable` with the remedy if the mount would hide data, or if the directory is missing or has
+ * files of others
  */
 export async function planDataMount(
   view: (hostPath: string) => string,
@@ -101,8 +107,8 @@ async function isSameDirectory(one: HostFile, other: HostFile): Promise<boolean>
 }
 
 /**
- * Returns the first file below a directory, or null. Empty directories do not count: Docker and the plugin create some while the
- * disk is missing. All paths are relative to `top`.
+ * Returns the first file below a directory, or null. Empty directories do not count: Docker and the plugin
+ * create some while the disk is missing. All paths are relative to `top`.
  */
 async function findFile(
   top: HostFile,
@@ -129,7 +135,8 @@ async function hasPluginData({ inPlugin }: HostFile): Promise<boolean> {
 }
 
 /**
- * Rejects a directory that another user may have prepared, or that only happens to contain a file named like the note. The plugin trusts the files in this directory.
+ * Rejects a directory that another user may have prepared, or that only happens to contain a file named like
+ * the note. The plugin trusts the files in this directory.
  */
 async function requirePrivate(wanted: string, { inPlugin }: HostFile): Promise<void> {
   const { mode, uid } = await stat(inPlugin);
@@ -141,7 +148,8 @@ async function requirePrivate(wanted: string, { inPlugin }: HostFile): Promise<v
 }
 
 /**
- * Rejects a directory with other files: the plugin uses the whole directory, and `uninstall.sh --purge` empties it.
+ * Rejects a directory with other files: the plugin uses the whole directory, and `uninstall.sh --purge`
+ * empties it.
  */
 async function requireUnused(wanted: string, { inPlugin }: HostFile): Promise<void> {
   const found = await unlessMissing(stat(inPlugin));

@@ -1,8 +1,13 @@
-/** Docker shows no message of a plugin that does not start. So the plugin leaves it in a file, and `docker openebs` shows it. */
+/**
+ * Docker shows no message of a plugin that does not start. So the plugin leaves it in a file, and `docker
+ * openebs` shows it.
+ */
 import { readFile, rm, stat } from 'node:fs/promises';
 import { writeFileAtomic } from '../lib/files.js';
 
-/** Beside the plugin's directory, which only root can enter. plugin/release/uninstall.sh knows this path too. */
+/**
+ * Beside the plugin's directory, which only root can enter. plugin/release/uninstall.sh knows this path too.
+ */
 const FILE = '/run/openebs-rejected.txt';
 
 /** Converts a path on the host to the path in this process. */

@@ -7,8 +7,9 @@ import { quote } from '../lib/text.js';
 import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
 
 /**
- * Limits for the size of a volume. The minimum is the smallest size that mkfs accepts (for ext4 with a journal). Sizes are
- * multiples of 4096 bytes, so that target, initiator and loop device agree on the last block.
+ * Limits for the size of a volume. The minimum is the smallest size that mkfs accepts (for ext4 with a
+ * journal). Sizes are multiples of 4096 bytes, so that target, initiator and loop device agree on the last
+ * block.
  */
 export const sizeLimits = {
   multipleBytes: 4096,
@@ -62,7 +63,9 @@ export function wholeNumber(min: number, max: number) {
   });
 }
 
-/** A setting such as `30s`, in milliseconds. If `word` is given, it is also allowed: `never` means Infinity. */
+/**
+ * A setting such as `30s`, in milliseconds. If `word` is given, it is also allowed: `never` means Infinity.
+ */
 export function duration(shortest: string, longest: string, word?: 'never' | '0') {
   const [minMs, maxMs] = [parseDuration(shortest) ?? 0, parseDuration(longest) ?? 0];
   return text((value) => {
@@ -162,7 +165,9 @@ export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalanc
 
 export type BuiltInName = (typeof builtInNames)[number];
 
-/** Reads which built-in policies run. Returns null for `none`, which also turns off the policies of the user. */
+/**
+ * Reads which built-in policies run. Returns null for `none`, which also turns off the policies of the user.
+ */
 export function policies(value: string): readonly BuiltInName[] | null {
   if (value === 'none') return null;
   if (value === 'own') return [];

@@ -27,10 +27,11 @@ const MAX_OUTPUT_BYTES = 64 * 1024 ** 2;
 const END_MS = 2000;
 
 /**
- * Runs a program without a shell. Only this file imports node:child_process. A non-zero exit code is a result, not an error.
+ * Runs a program without a shell. Only this file imports node:child_process. A non-zero exit code is a
+ * result, not an error.
  *
- * On a timeout or cancellation, the promise rejects only after the program has ended, so that the caller can clean up safely.
- * Exception: a program that the kernel blocks, for example on a dead device, may still run.
+ * On a timeout or cancellation, the promise rejects only after the program has ended, so that the caller can
+ * clean up safely. Exception: a program that the kernel blocks, for example on a dead device, may still run.
  * @throws `internal` if the program does not start, `deadline_exceeded` after `timeoutMs`, `canceled`
  */
 export async function runCommand(
@@ -99,7 +100,10 @@ const ERRNO_TEXTS = {
   EOPNOTSUPP: 'Operation not supported',
 } as const;
 
-/** True if a program has failed with this error number. Exit codes do not tell it, so this looks for the system's text. */
+/**
+ * True if a program has failed with this error number. Exit codes do not tell it, so this looks for the
+ * system's text.
+ */
 export function reportsErrno(reason: unknown, errno: keyof typeof ERRNO_TEXTS): boolean {
   return AppError.from(reason).message.includes(ERRNO_TEXTS[errno]);
 }
@@ -125,8 +129,9 @@ async function whileOpen(ctx: Ctx, device: string, work: DeviceWork): Promise<Co
 }
 
 /**
- * Runs programs that must not be interrupted, even if they take longer than a mount may take. After the caller's timeout, the
- * program continues, and later callers wait for it. The program opens the device exclusively, which prevents a detach.
+ * Runs programs that must not be interrupted, even if they take longer than a mount may take. After the
+ * caller's timeout, the program continues, and later callers wait for it. The program opens the device
+ * exclusively, which prevents a detach.
  */
 export class LongCommands {
   readonly #activity: string;

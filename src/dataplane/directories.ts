@@ -10,8 +10,8 @@ import { onPool } from './pools/file/pool-directory.js';
 import { VOLUME_ID } from './volume-id.js';
 
 /**
- * Creates missing directories, denies other users access to them, and removes files that a crash left half written. Only logs
- * an error if the default pool is unusable, because volumes in other pools still work.
+ * Creates missing directories, denies other users access to them, and removes files that a crash left half
+ * written. Only logs an error if the default pool is unusable, because volumes in other pools still work.
  * @throws `unavailable` with the directory on the host and the reason
  */
 export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void> {
@@ -34,8 +34,9 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
 }
 
 /**
- * Gives the plugin's files back to root after somebody has run "chown -R": the containers of the roles have no capabilities, so they can
- * only use files of root. Keeps the owners of other files, for example of those that somebody has copied out of a volume.
+ * Gives the plugin's files back to root after somebody has run "chown -R": the containers of the roles have
+ * no capabilities, so they can only use files of root. Keeps the owners of other files, for example of those
+ * that somebody has copied out of a volume.
  */
 export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void> {
   const own = new Set<unknown>(

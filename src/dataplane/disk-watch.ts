@@ -1,4 +1,7 @@
-/** Finds out whether the disks that this host cannot work without still store data. A full or slow disk counts as working. */
+/**
+ * Finds out whether the disks that this host cannot work without still store data. A full or slow disk counts
+ * as working.
+ */
 import { constants } from 'node:fs';
 import { access, writeFile } from 'node:fs/promises';
 import { type Ctx, withDeadline } from '../context.js';
@@ -25,7 +28,10 @@ const ANSWER_MS = 10_000;
 const EUCLEAN = -117;
 const DEVICE_ERRORS = ['EIO', 'ENXIO', 'ENODEV', 'ENOTCONN', 'ESTALE'];
 
-/** Overwrites one byte in place. That needs no free space, and does not wait for what other programs have written. */
+/**
+ * Overwrites one byte in place. That needs no free space, and does not wait for what other programs have
+ * written.
+ */
 export function writeTestByte(file: string): Promise<void> {
   return writeFile(file, '\n', { flag: constants.O_WRONLY | constants.O_CREAT | constants.O_DSYNC });
 }
@@ -44,7 +50,10 @@ export class DiskWatch {
     this.#answerMs = answerMs;
   }
 
-  /** Names the disk that has failed for the longest time, and how. Returns null if all work. It answers from memory. */
+  /**
+   * Names the disk that has failed for the longest time, and how. Returns null if all work. It answers from
+   * memory.
+   */
   problem(): string | null {
     return this.#oldestFailure()?.problem ?? null;
   }
@@ -71,7 +80,8 @@ export class DiskWatch {
   }
 
   async #test(disk: WatchedDisk): Promise<void> {
-    // Waits for a free thread first: volumes that hang can occupy all of them, which is no fault of this disk.
+    // Waits for a free thread first: volumes that hang can occupy all of them, which is no fault of this
+    // disk.
     await access('/');
     const timer = setTimeout(() => {
       this.#noteFailure(disk, 'does not answer');

@@ -4,7 +4,8 @@ import path from 'node:path';
 import { childOf } from '../lib/files.js';
 
 /**
- * The plugin's paths on the host. The Docker engine gets them as they are. The plugin opens the same files through `view`.
+ * The plugin's paths on the host. The Docker engine gets them as they are. The plugin opens the same files
+ * through `view`.
  */
 export interface HostPaths {
   /** Converts a path on the host to the path in the plugin. */
@@ -27,17 +28,25 @@ export interface HostPaths {
   readonly poolClaims: string;
   /** Contains the image file of each image pool, or a symbolic link to it. */
   readonly poolImages: string;
-  /** Has a file for each pool image, which identifies the file that was mounted last (disks/image-identity.ts). */
+  /**
+   * Has a file for each pool image, which identifies the file that was mounted last
+   * (disks/image-identity.ts).
+   */
   readonly poolImageIds: string;
   /** Has a file for each pool whose device the plugin mounts, with the UUID of its file system. */
   readonly poolDevices: string;
   /** Directory of one data-plane container: its spec, secrets and control socket. */
   readonly container: (name: string) => string;
   readonly containers: string;
-  /** Has a directory with sockets for each job that runs. Like `containers`, its name marks a container as the plugin's. */
+  /**
+   * Has a directory with sockets for each job that runs. Like `containers`, its name marks a container as the
+   * plugin's.
+   */
   readonly jobs: string;
   readonly etcdData: string;
-  /** Whose data is in `etcdData` (MemberIdentity). Stored outside of it, to detect missing or foreign data. */
+  /**
+   * Whose data is in `etcdData` (MemberIdentity). Stored outside of it, to detect missing or foreign data.
+   */
   readonly etcdIncarnation: string;
   /** The cluster that this host belongs to, and the addresses of its other hosts. */
   readonly membership: string;
@@ -75,15 +84,17 @@ export interface HostPaths {
 }
 
 /**
- * Resolves when the plugin sees the same disks as the host, at and below this directory of the host (mounts/host-view.ts).
- * If the directory is in a pool that the plugin has created, that pool is mounted then (disks/pool-mounts.ts).
+ * Resolves when the plugin sees the same disks as the host, at and below this directory of the host
+ * (mounts/host-view.ts). If the directory is in a pool that the plugin has created, that pool is mounted then
+ * (disks/pool-mounts.ts).
  * @throws `unavailable` if it cannot
  */
 export type AwaitMounts = (directory: string) => Promise<void>;
 
 /**
  * Creates the paths.
- * @param hostRoot where the plugin sees the host's files: `/host` in the managed plugin, where config.json mounts them
+ * @param hostRoot where the plugin sees the host's files: `/host` in the managed plugin, where config.json
+ * mounts them
  * @param mountRoot where the plugin mounts volumes
  * @param filesOfServices their names in the state directory
  */
@@ -137,11 +148,12 @@ export function createHostPaths(
 }
 
 /**
- * Returns an error text if this path contains a symbolic link that the plugin must not follow, otherwise null.
+ * Returns an error text if this path contains a symbolic link that the plugin must not follow, otherwise
+ * null.
  *
- * The managed plugin sees the host's files below `/host`. So for the plugin, an absolute link points to nothing, or to its own
- * files, which an upgrade removes. Links that stay below `/host` are fine. Those in the state directory must also stay in it, because the plugin
- * follows the host's mounts only there.
+ * The managed plugin sees the host's files below `/host`. So for the plugin, an absolute link points to
+ * nothing, or to its own files, which an upgrade removes. Links that stay below `/host` are fine. Those in
+ * the state directory must also stay in it, because the plugin follows the host's mounts only there.
  */
 export async function findLinkProblem(
   paths: Pick<HostPaths, 'view' | 'state'>,

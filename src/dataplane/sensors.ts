@@ -15,14 +15,20 @@ import { backingDirectory } from './pools/file/layout.js';
 import { diskOf, onPool } from './pools/file/pool-directory.js';
 import { reserveOf } from './pools/pool-space.js';
 
-/** What has happened to the files of a volume. written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */
+/**
+ * What has happened to the files of a volume. written: a program has written to disk.img. changed: anything
+ * else. lost: the directory is not watched any more.
+ */
 export type FileEvent = 'written' | 'changed' | 'lost';
 
 /** A volume that this host stores. */
 export interface WatchedVolume {
   readonly volumeId: string;
   readonly pool: string;
-  /** This host uses the backing file itself. Otherwise programs that only open it are reported too: they may mount it. */
+  /**
+   * This host uses the backing file itself. Otherwise programs that only open it are reported too: they may
+   * mount it.
+   */
   readonly isDirect: boolean;
 }
 
@@ -38,9 +44,15 @@ export interface HostChanges {
 
 /** Detects changes on this host. */
 export interface Sensors {
-  /** Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks find changes. */
+  /**
+   * Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks
+   * find changes.
+   */
   watch(volume: WatchedVolume, listener: (event: FileEvent) => void): Promise<boolean>;
-  /** Returns a text that changes with the state of the volume's target and initiator. Empty if neither runs. Never rejects. */
+  /**
+   * Returns a text that changes with the state of the volume's target and initiator. Empty if neither runs.
+   * Never rejects.
+   */
   fingerprintOf(ctx: Ctx, volumeId: string): Promise<string>;
   /** Compares the mounts and the pools with those at the last call. */
   pollHost(): Promise<HostChanges>;

@@ -10,8 +10,9 @@ export function deviceNumbers(device: bigint): [major: bigint, minor: bigint] {
 }
 
 /**
- * Reads an attribute of a block device, such as `loop/sizelimit`. The kernel answers from memory, so this does not use the thread pool:
- * that would cost five iterations of the event loop, and a mount reads dozens of attributes.
+ * Reads an attribute of a block device, such as `loop/sizelimit`. The kernel answers from memory, so this
+ * does not use the thread pool: that would cost five iterations of the event loop, and a mount reads dozens
+ * of attributes.
  * @throws the error of the system, ENOENT for a loop device without a file
  */
 export function readAttribute(device: string, name: string): string {
@@ -19,8 +20,9 @@ export function readAttribute(device: string, name: string): string {
 }
 
 /**
- * How many blocks root can still fill in an ext4. It keeps some free blocks even from root. Their number depends on the version of
- * Linux, and can be changed, so only the kernel knows it. If the kernel does not report it, this returns the blocks that other users can fill.
+ * How many blocks root can still fill in an ext4. It keeps some free blocks even from root. Their number
+ * depends on the version of Linux, and can be changed, so only the kernel knows it. If the kernel does not
+ * report it, this returns the blocks that other users can fill.
  * @param device the `dev` of stat(2)
  */
 export async function ext4BlocksForRoot(device: bigint, { bavail, bfree }: StatsFs): Promise<number> {

@@ -14,8 +14,8 @@ export interface EngineInfo {
   /** `dockerd --label` */
   readonly labels: Readonly<Record<string, string>>;
   /**
-   * Facts for placement conditions, named as in Docker's classic Swarm: architecture, ostype, operatingsystem, kernelversion,
-   * storagedriver.
+   * Facts for placement conditions, named as in Docker's classic Swarm: architecture, ostype,
+   * operatingsystem, kernelversion, storagedriver.
    */
   readonly facts: Readonly<Record<string, string>>;
   /** Docker's data directory on the host. */
@@ -66,8 +66,8 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
 }
 
 /**
- * Checks that the engine is new enough. Docker 20.10 is the first engine that handles plugins, mounts and restart policies
- * as the driver needs them.
+ * Checks that the engine is new enough. Docker 20.10 is the first engine that handles plugins, mounts and
+ * restart policies as the driver needs them.
  * @throws `unavailable` for an engine that is too old. Accepts a version that it cannot parse.
  */
 export function checkEngineVersion(version: string): void {

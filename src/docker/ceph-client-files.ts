@@ -1,4 +1,7 @@
-/** Where a host keeps the optional Ceph client. `install.sh` puts it there, and the plugin imports it from there. */
+/**
+ * Where a host keeps the optional Ceph client. `install.sh` puts it there, and the plugin imports it from
+ * there.
+ */
 
 /** Has a directory for each version of the client, with image.json and image.tar.gz. */
 export const CEPH_CLIENTS = '/var/lib/openebs/ceph-client';

@@ -1,6 +1,7 @@
 /**
- * The optional image with Ceph's client. The plugin contains only its name. `install.sh` leaves its archive on the host
- * (docker/ceph-client-files.ts). A plugin from a registry also knows its checksum, and pulls it from the same registry.
+ * The optional image with Ceph's client. The plugin contains only its name. `install.sh` leaves its archive
+ * on the host (docker/ceph-client-files.ts). A plugin from a registry also knows its checksum, and pulls it
+ * from the same registry.
  */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -19,7 +20,10 @@ export interface CephImageLocation {
   readonly reference: string;
   /** Where the plugin sees its files, if the host has them. */
   readonly directory: string;
-  /** The image that was pushed together with this plugin (plugin/release/push.sh); null for a plugin from the archive. */
+  /**
+   * The image that was pushed together with this plugin (plugin/release/push.sh); null for a plugin from the
+   * archive.
+   */
   readonly published: ImageDescription | null;
   /** Returns the ID under which the engine knows this plugin. */
   readonly pluginId: () => Promise<string>;
@@ -41,7 +45,8 @@ export async function locateCephImage(
 }
 
 /**
- * Returns the name of the client image for a plugin from a registry: `HOST/NAME-ceph:CHECKSUM`. It does not use the plugin's own tag, which can move, or be a digest.
+ * Returns the name of the client image for a plugin from a registry: `HOST/NAME-ceph:CHECKSUM`. It does not
+ * use the plugin's own tag, which can move, or be a digest.
  */
 export function cephImageBeside(plugin: string, { layer }: Pick<ImageDescription, 'layer'>): string {
   const repository = plugin.replace(/@.*$/, '').replace(/:[^:/]*$/, '');

@@ -1,8 +1,8 @@
 /**
  * The plugin's client of a Docker engine, on this host or on another one.
  *
- * The abstract methods are requests: http-client.ts sends them, and the tests answer them from memory. The other
- * methods are queries that combine such requests, so they are the same for both.
+ * The abstract methods are requests: http-client.ts sends them, and the tests answer them from memory. The
+ * other methods are queries that combine such requests, so they are the same for both.
  */
 import type { Ctx } from '../context.js';
 import { composeProjectOf, type InspectImage, isOwnContainer, PROJECT_LABEL } from './container-labels.js';
@@ -54,7 +54,9 @@ export interface EventQuery {
   readonly filters?: Filters;
 }
 
-/** The states of a container that has its volumes mounted. One that waits for a restart has unmounted them. */
+/**
+ * The states of a container that has its volumes mounted. One that waits for a restart has unmounted them.
+ */
 const MOUNTING = ['running', 'paused'];
 /** The states of a container that does not run, and can start. */
 const STOPPED = ['created', 'restarting', 'exited'];
@@ -62,7 +64,8 @@ const STOPPED = ['created', 'restarting', 'exited'];
 const ACTIVE = [...MOUNTING, 'restarting'];
 
 /**
- * Each call throws `unavailable` while the engine does not answer. Each change is idempotent, except the creation of a container or a network.
+ * Each call throws `unavailable` while the engine does not answer. Each change is idempotent, except the
+ * creation of a container or a network.
  *
  * The engine would also treat a name such as `db` as an ID prefix. This client never does.
  */
@@ -78,7 +81,9 @@ export abstract class DockerClient {
   abstract list<Of extends Collection>(ctx: Ctx, collection: Of, filters?: Filters): Promise<Summary<Of>[]>;
 
   /**
-   * Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. If several networks have the name, returns the first of `networksNamed`. The engine blocks the inspection of a container while it starts that container.
+   * Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. If several
+   * networks have the name, returns the first of `networksNamed`. The engine blocks the inspection of a
+   * container while it starts that container.
    */
   abstract inspect<Of extends Collection>(
     ctx: Ctx,
@@ -90,8 +95,8 @@ export abstract class DockerClient {
   abstract create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void>;
 
   /**
-   * Removes an object without force. The volumes of a container are kept, and an image with other tags loses only
-   * this one.
+   * Removes an object without force. The volumes of a container are kept, and an image with other tags loses
+   * only this one.
    * @throws `conflict` if the object is in use
    */
   abstract remove(ctx: Ctx, collection: Collection, key: string): Promise<void>;
@@ -113,7 +118,9 @@ export abstract class DockerClient {
   abstract writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void>;
 
   /**
-   * Runs a command to its end, and returns its exit code; null if its container ended first. Discards the output, which can contain secrets. The engine cannot stop a command, so this first waits for an identical command that an interrupted caller may have left running.
+   * Runs a command to its end, and returns its exit code; null if its container ended first. Discards the
+   * output, which can contain secrets. The engine cannot stop a command, so this first waits for an identical
+   * command that an interrupted caller may have left running.
    */
   abstract runInContainer(ctx: Ctx, command: ShellCommand): Promise<number | null>;
 
@@ -126,7 +133,9 @@ export abstract class DockerClient {
   abstract tag(ctx: Ctx, imageId: string, reference: string): Promise<void>;
 
   /**
-   * Tells the engine the labels and options of a volume that the plugin has created by itself. The engine accepts them only for a name that it has not looked up since its start. `inspect` is such a lookup, and `list` is not.
+   * Tells the engine the labels and options of a volume that the plugin has created by itself. The engine
+   * accepts them only for a name that it has not looked up since its start. `inspect` is such a lookup, and
+   * `list` is not.
    * @throws `conflict` if a local volume has the name
    */
   abstract registerVolume(ctx: Ctx, name: string, metadata: VolumeMetadata): Promise<void>;
@@ -161,7 +170,8 @@ export abstract class DockerClient {
   }
 
   /**
-   * The IDs of all containers with the label of this project. The label may be inherited from an image (container-labels.ts).
+   * The IDs of all containers with the label of this project. The label may be inherited from an image
+   * (container-labels.ts).
    */
   async labeledContainers(ctx: Ctx, project: string): Promise<string[]> {
     return (await this.list(ctx, 'containers', projectFilter(project))).map(({ Id }) => Id);
@@ -173,8 +183,8 @@ export abstract class DockerClient {
   }
 
   /**
-   * The names of the containers that have this volume of a plugin; by default, of those that have mounted it. One
-   * that mounts it at two paths appears twice, because the engine mounts it twice.
+   * The names of the containers that have this volume of a plugin; by default, of those that have mounted it.
+   * One that mounts it at two paths appears twice, because the engine mounts it twice.
    */
   async volumeUsers(ctx: Ctx, volume: string, which: 'running' | 'all' = 'running'): Promise<string[]> {
     const status = which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING;
@@ -187,7 +197,9 @@ export abstract class DockerClient {
     );
   }
 
-  /** The containers that have one of these volumes mounted, or that the engine is about to restart with one. */
+  /**
+   * The containers that have one of these volumes mounted, or that the engine is about to restart with one.
+   */
   async runningUsers(ctx: Ctx, volumes: readonly string[]): Promise<RunningContainer[]> {
     const found = await this.list(ctx, 'containers', { volume: volumes, status: ACTIVE });
     const users = found.filter((one) => pluginVolumesOf(one).some((name) => volumes.includes(name)));
@@ -195,7 +207,8 @@ export abstract class DockerClient {
   }
 
   /**
-   * The other running containers that share the network, PID or IPC namespace of `owners`. A restart of the owner disconnects them.
+   * The other running containers that share the network, PID or IPC namespace of `owners`. A restart of the
+   * owner disconnects them.
    */
   async followersOf(ctx: Ctx, owners: readonly RunningContainer[]): Promise<RunningContainer[]> {
     const found = await this.list(ctx, 'containers', { status: ACTIVE });
@@ -234,8 +247,8 @@ export abstract class DockerClient {
   }
 
   /**
-   * The networks with exactly this name: those that containers use first, then the oldest. Engines before version
-   * 25 allow several.
+   * The networks with exactly this name: those that containers use first, then the oldest. Engines before
+   * version 25 allow several.
    */
   async networksNamed(ctx: Ctx, name: string): Promise<NamedNetwork[]> {
     const networks = (await this.list(ctx, 'networks')).filter(({ Name }) => Name === name);
@@ -257,7 +270,8 @@ export function projectFilter(project: string): Filters {
 }
 
 /**
- * A container with a plugin's volume always counts as a user's container, so that nothing removes a volume in use.
+ * A container with a plugin's volume always counts as a user's container, so that nothing removes a volume in
+ * use.
  */
 function isOfUser(container: ContainerSummary): boolean {
   return pluginVolumesOf(container).length > 0 || !isOwnContainer(container);

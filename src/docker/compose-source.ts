@@ -26,7 +26,9 @@ export function composeSourceOf(labels: JsonObject): ComposeSource {
 }
 
 /**
- * Derives the directory in which Compose 1 ran, because its file names are relative to that directory. No label has it, but the project directory is the directory of the first file. Returns null if it cannot be derived.
+ * Derives the directory in which Compose 1 ran, because its file names are relative to that directory. No
+ * label has it, but the project directory is the directory of the first file. Returns null if it cannot be
+ * derived.
  */
 function startDirectory(directory: string, firstFile: string): string | null {
   if (path.isAbsolute(firstFile)) return null;

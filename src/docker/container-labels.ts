@@ -1,13 +1,16 @@
 /**
- * What the labels of a container prove. The engine copies the labels of an image to each of its containers, and nothing marks them
- * there. So a label alone proves nothing: whoever has built the image may have set it.
+ * What the labels of a container prove. The engine copies the labels of an image to each of its containers,
+ * and nothing marks them there. So a label alone proves nothing: whoever has built the image may have set it.
  */
 import { asObject, asText, type JsonObject } from '../lib/json.js';
 
 /** The plugin's own containers have this label. It narrows lists; only `isOwnContainer` decides. */
 export const ROLE_LABEL = 'openebs.role';
 
-/** Label with the name that the plugin gave the container. It stays the same if somebody renames the container. */
+/**
+ * Label with the name that the plugin gave the container. It stays the same if somebody renames the
+ * container.
+ */
 export const NAME_LABEL = 'openebs.container';
 
 /** End of the name of a container that is asleep, so that `docker ps -a` shows why it does not run. */
@@ -16,10 +19,15 @@ export const ASLEEP = '-asleep';
 /** Where each of the plugin's containers sees its own directory of the host. */
 export const SPEC_DIRECTORY = '/spec';
 
-/** Compose sets it on containers, and also on the images that it builds. Use `composeProjectOf` for a container. */
+/**
+ * Compose sets it on containers, and also on the images that it builds. Use `composeProjectOf` for a
+ * container.
+ */
 export const PROJECT_LABEL = 'com.docker.compose.project';
 
-/** Begins the name of a single container that counts as a project. The name of a Compose project has no dot. */
+/**
+ * Begins the name of a single container that counts as a project. The name of a Compose project has no dot.
+ */
 export const SINGLE_CONTAINER = 'container.';
 
 const COMPOSE_PREFIX = 'com.docker.compose.';
@@ -33,8 +41,8 @@ export function labelsOf(object: unknown): JsonObject {
 }
 
 /**
- * True for a container of the plugin, even if somebody has renamed it: it mounts the directory of the host that belongs to its name
- * label. An image cannot ask for a bind mount.
+ * True for a container of the plugin, even if somebody has renamed it: it mounts the directory of the host
+ * that belongs to its name label. An image cannot ask for a bind mount.
  * @param container as the engine lists or inspects it
  */
 export function isOwnContainer(container: unknown): boolean {
@@ -48,7 +56,9 @@ export function isOwnContainer(container: unknown): boolean {
 }
 
 /**
- * Returns the role if the event is about one of the plugin's containers, and otherwise an empty string. An event has no mounts, so this checks the container name, which an image cannot choose either. A renamed container counts as a user's.
+ * Returns the role if the event is about one of the plugin's containers, and otherwise an empty string. An
+ * event has no mounts, so this checks the container name, which an image cannot choose either. A renamed
+ * container counts as a user's.
  */
 export function roleInEvent(attributes: JsonObject): string {
   const name = asText(attributes[NAME_LABEL]);
@@ -61,8 +71,8 @@ export function roleInEvent(attributes: JsonObject): string {
 export type InspectImage = (id: string) => Promise<unknown>;
 
 /**
- * The Compose project of a container. Empty if it has none, or if all its labels of Compose come from its image, as after `docker run`
- * of an image that Compose has built.
+ * The Compose project of a container. Empty if it has none, or if all its labels of Compose come from its
+ * image, as after `docker run` of an image that Compose has built.
  * @param container as the engine lists or inspects it
  */
 export async function composeProjectOf(container: unknown, inspectImage: InspectImage): Promise<string> {
@@ -71,14 +81,18 @@ export async function composeProjectOf(container: unknown, inspectImage: Inspect
     : '';
 }
 
-/** True if whoever created the container has set a label of Compose that the image does not have with this value. */
+/**
+ * True if whoever created the container has set a label of Compose that the image does not have with this
+ * value.
+ */
 export async function hasOwnComposeLabels(container: unknown, inspectImage: InspectImage): Promise<boolean> {
   const labels = labelsOf(container);
   const names = Object.keys(labels).filter(isComposeLabel);
   if (names.length === 0) return false;
   const { Image, ImageID } = asObject(container);
   const id = asText(ImageID ?? Image);
-  // The usual case needs no request: Compose notes the ID of the image, and an image cannot contain its own hash.
+  // The usual case needs no request: Compose notes the ID of the image, and an image cannot contain its own
+  // hash.
   if (asText(labels[`${COMPOSE_PREFIX}image`]) === id) return true;
   const image = await inspectImage(id);
   // Compose gives this label to each container, and to no image.

@@ -1,8 +1,8 @@
 /**
  * Reads the logs of many containers through Docker's API as one list, in the order of time.
  *
- * The log of a container can end or fall silent while it runs: its file is rotated, the engine restarts, or its host is cut off. So it is
- * read again from the last line.
+ * The log of a container can end or fall silent while it runs: its file is rotated, the engine restarts, or
+ * its host is cut off. So it is read again from the last line.
  */
 import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
@@ -36,10 +36,14 @@ export interface LogQuery {
   readonly tail: string;
   readonly follow: boolean;
   /**
-   * Container ID -> time of the last known line. With this field, containers that have ended since are read too.
+   * Container ID -> time of the last known line. With this field, containers that have ended since are read
+   * too.
    */
   readonly positions?: ReadonlyMap<string, string>;
-  /** Gets each container as the engine lists it, except the plugin's own. One that has just started has only ID, name, image and labels. */
+  /**
+   * Gets each container as the engine lists it, except the plugin's own. One that has just started has only
+   * ID, name, image and labels.
+   */
   readonly isWanted: (container: JsonObject) => boolean | Promise<boolean>;
   readonly nameOf: (container: JsonObject) => string;
   /** Gets the name of each container whose earlier lines `readLogs` cannot read completely. */
@@ -59,7 +63,10 @@ const SCAN_MS = 5000;
 const MAX_WAITING_CHARS = 8 * 2 ** 20;
 const ANSWER_MS = 20_000;
 const MAX_ANSWER_BYTES = 32 * 2 ** 20;
-/** Pause before a log is read again that had nothing new, for example because the container has the log driver `none`. */
+/**
+ * Pause before a log is read again that had nothing new, for example because the container has the log driver
+ * `none`.
+ */
 const MAX_PAUSE_MS = 60_000;
 const RETRY_MS = 1000;
 /** A log that is silent for this time is opened again. */
@@ -96,8 +103,8 @@ interface Container {
 }
 
 /**
- * Asks the engine for JSON, with limits for size and time. One container can have hundreds of megabytes of labels, and an
- * engine can accept a request without answering it.
+ * Asks the engine for JSON, with limits for size and time. One container can have hundreds of megabytes of
+ * labels, and an engine can accept a request without answering it.
  */
 export async function readJson(ask: AskEngine, path: string, signal: AbortSignal): Promise<unknown> {
   const limited = AbortSignal.any([signal, AbortSignal.timeout(ANSWER_MS)]);
@@ -138,8 +145,8 @@ async function* inOrder(sources: readonly AsyncGenerator<LogLine>[]): AsyncGener
 }
 
 /**
- * Yields the lines of the matching containers as they arrive, until the signal aborts. Also follows containers that start
- * later.
+ * Yields the lines of the matching containers as they arrive, until the signal aborts. Also follows
+ * containers that start later.
  */
 export async function* followLogs(
   ask: AskEngine,
@@ -162,7 +169,8 @@ export async function* followLogs(
 }
 
 /**
- * Detects repeated lines. When Docker 20.10 rotates a log, it sends the first lines of the new file twice. Timestamps cannot detect that, because an older time can also mean that the clock was set back.
+ * Detects repeated lines. When Docker 20.10 rotates a log, it sends the first lines of the new file twice.
+ * Timestamps cannot detect that, because an older time can also mean that the clock was set back.
  */
 class RecentLines {
   #newer = new Set<string>();
@@ -242,7 +250,8 @@ class FollowedLogs {
     const range = { since: unixTime(before) ?? this.#query.since, follow: true, onFailure };
     let newest = before;
     for await (const line of readOnce(this.#ask, container, range, this.#signal)) {
-      // Lines of stdout and stderr can be slightly out of order, so skip only the lines from before this read began.
+      // Lines of stdout and stderr can be slightly out of order, so skip only the lines from before this read
+      // began.
       if (line.time <= before || this.#recent.repeats(line)) continue;
       if (line.time > newest) newest = line.time;
       this.#last.set(id, newest);
@@ -254,7 +263,10 @@ class FollowedLogs {
     return { hasNew: newest !== before, hasFailed };
   }
 
-  /** Removes the lines that have waited long enough and all that are older than those, and returns them in the order of time. */
+  /**
+   * Removes the lines that have waited long enough and all that are older than those, and returns them in the
+   * order of time.
+   */
   takeSettled(): LogLine[] {
     const now = performance.now();
     let newest = '';
@@ -268,7 +280,8 @@ class FollowedLogs {
 }
 
 /**
- * Takes the facts about a new container from its event, because a short-lived container may be gone before the next list.
+ * Takes the facts about a new container from its event, because a short-lived container may be gone before
+ * the next list.
  */
 async function watchStarts(
   ask: AskEngine,

@@ -57,7 +57,9 @@ interface Mount {
   readonly isReadOnly: boolean;
 }
 
-/** The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none. */
+/**
+ * The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none.
+ */
 function mountsOf(spec: ContainerSpec): Mount[] {
   const { Binds, Mounts } = spec.HostConfig ?? {};
   const binds = (Binds ?? []).map((text) => {

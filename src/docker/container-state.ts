@@ -3,8 +3,8 @@ import { nameOf, pluginVolumesOf } from './containers.js';
 import type { Container, HostConfig } from './shapes.js';
 
 /**
- * mount: a volume was not found or not mounted. dependency: a container that it needs did not run. canceled: the client that asked
- * for the start has closed its connection.
+ * mount: a volume was not found or not mounted. dependency: a container that it needs did not run. canceled:
+ * the client that asked for the start has closed its connection.
  */
 export type StartFailure = 'mount' | 'dependency' | 'canceled';
 
@@ -22,21 +22,29 @@ export interface ContainerState extends StoppedContainer {
   readonly state: 'running' | 'starting' | 'stopped';
   readonly hasRestartPolicy: boolean;
   readonly hasRun: boolean;
-  /** When it last began to run, or else when it was created. Milliseconds since 1970, by this host's clock. */
+  /**
+   * When it last began to run, or else when it was created. Milliseconds since 1970, by this host's clock.
+   */
   readonly startedAtMs: number;
-  /** Why its last start failed; empty if it succeeded. The engine keeps this text until the container runs again. */
+  /**
+   * Why its last start failed; empty if it succeeded. The engine keeps this text until the container runs
+   * again.
+   */
   readonly error: string;
   /** Null: its last start succeeded, or failed for another reason. */
   readonly failure: StartFailure | null;
-  /** IDs or names of the containers that must run before it can start: `--network`, `--pid`, `--ipc` and `--link`. */
+  /**
+   * IDs or names of the containers that must run before it can start: `--network`, `--pid`, `--ipc` and
+   * `--link`.
+   */
   readonly dependencies: readonly string[];
 }
 
 /**
- * What the engine reports for a container that could not start because of a volume: the mount failed, the plugin died or was
- * disabled meanwhile, or the engine did not see the plugin's mounts (mount-check.ts). The last two lines are for an engine that
- * was killed while it started the container. After its own restart, the engine can find leftovers of the container in containerd,
- * and it tries to start each container only once.
+ * What the engine reports for a container that could not start because of a volume: the mount failed, the
+ * plugin died or was disabled meanwhile, or the engine did not see the plugin's mounts (mount-check.ts). The
+ * last two lines are for an engine that was killed while it started the container. After its own restart, the
+ * engine can find leftovers of the container in containerd, and it tries to start each container only once.
  */
 const FAILED_MOUNT = new RegExp(
   [
@@ -101,7 +109,10 @@ export function obstacleOf({ Config, HostConfig, State }: Container): RunningCon
   return State.Paused ? 'paused' : null;
 }
 
-/** The error of a container's last start, without the text that the engine puts before the error of a volume driver. */
+/**
+ * The error of a container's last start, without the text that the engine puts before the error of a volume
+ * driver.
+ */
 export function driverErrorOf({ error }: ContainerState): string {
   return error.replace(/^error while mounting volume '[^']*': (VolumeDriver\.Mount: )?/, '');
 }
@@ -124,8 +135,8 @@ export function startFailureOf(error: string): StartFailure | null {
 }
 
 /**
- * Returns the containers that have joined a namespace of one of `owners`, also through each other. Each counts as started after
- * its owner, because it cannot start before.
+ * Returns the containers that have joined a namespace of one of `owners`, also through each other. Each
+ * counts as started after its owner, because it cannot start before.
  */
 export function followersAmong(
   containers: readonly Container[],

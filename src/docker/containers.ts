@@ -7,8 +7,9 @@ export interface ListedContainer {
   readonly name: string;
   readonly image: string;
   /**
-   * Names of its volumes, sorted, without those of the driver `local`. The plugin can be installed under any name, so this cannot
-   * leave out those of other plugins: at worst, a volume with the same name is not removed.
+   * Names of its volumes, sorted, without those of the driver `local`. The plugin can be installed under any
+   * name, so this cannot leave out those of other plugins: at worst, a volume with the same name is not
+   * removed.
    */
   readonly volumes: readonly string[];
   /** Its Compose project. */
@@ -29,12 +30,17 @@ export interface LocalVolume {
 
 type Mounts = readonly { readonly Name?: string | undefined; readonly Driver?: string | undefined }[];
 
-/** The names of a container's volumes that belong to this plugin. Volumes of other drivers can have the same names. */
+/**
+ * The names of a container's volumes that belong to this plugin. Volumes of other drivers can have the same
+ * names.
+ */
 export function ownVolumesOf(mounts: Mounts): string[] {
   return volumesOf(mounts, isOwnDriver);
 }
 
-/** The names of a container's volumes that may belong to this plugin, which can be installed under any name. */
+/**
+ * The names of a container's volumes that may belong to this plugin, which can be installed under any name.
+ */
 export function pluginVolumesOf({ Mounts }: Pick<Container, 'Mounts'>): string[] {
   return volumesOf(Mounts, (driver) => driver !== 'local');
 }

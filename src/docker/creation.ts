@@ -1,4 +1,7 @@
-/** Creates saved networks and containers again. Each function observes what is left to do, so it can be repeated. */
+/**
+ * Creates saved networks and containers again. Each function observes what is left to do, so it can be
+ * repeated.
+ */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -33,7 +36,8 @@ export async function createNetworks(
     const isNew = await changeShared(ctx, deps.engine, `network ${network.name}`, async () => {
       const isMissing = !(await hasNetwork(ctx, deps, network));
       if (isMissing) await createNetwork(ctx, deps, network);
-      // A user, or a host that moves a project here, may create it at the same time. Engines before version 25 then have two networks with this name.
+      // A user, or a host that moves a project here, may create it at the same time. Engines before version
+      // 25 then have two networks with this name.
       await removeDuplicates(ctx, deps, network);
       return isMissing;
     });
@@ -54,13 +58,15 @@ async function createNetwork(ctx: Ctx, deps: EngineDeps, network: SavedNetwork):
   } catch (reason) {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
     if (await hasNetwork(ctx, deps, network)) return;
-    // Retry without the subnet. The engine does not show who chose it, and may have given an automatic subnet to another network since.
+    // Retry without the subnet. The engine does not show who chose it, and may have given an automatic subnet
+    // to another network since.
     await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...spec.IPAM, Config: [] } });
   }
 }
 
 /**
- * Leaves one network with this name, because the engine starts no container in a network whose name is ambiguous.
+ * Leaves one network with this name, because the engine starts no container in a network whose name is
+ * ambiguous.
  * @throws `conflict` if containers use several of them
  */
 export async function removeDuplicates(
@@ -80,7 +86,8 @@ export function ambiguousNetworkText(name: string): string {
 }
 
 /**
- * Creates the container with the image reference that users and Compose expect. Uses the image ID if another project takes the tag at that moment.
+ * Creates the container with the image reference that users and Compose expect. Uses the image ID if another
+ * project takes the tag at that moment.
  */
 async function createFromImage(
   ctx: Ctx,
@@ -123,7 +130,8 @@ export async function restoreContainer(
 }
 
 /**
- * Points the reference at the saved image again. Returns the reference. Returns the ID if a digest no longer finds the image, or if another image must keep the tag.
+ * Points the reference at the saved image again. Returns the reference. Returns the ID if a digest no longer
+ * finds the image, or if another image must keep the tag.
  */
 export function restoreReference(
   ctx: Ctx,

@@ -19,8 +19,9 @@ export interface DockerEvent {
 export function parseDockerEvent(line: string): DockerEvent | null {
   const message = asObject(parseJson(line));
   const action = asText(message['Action']);
-  // Reads the number from the text, because JSON.parse would round it. Finds only the field of the message itself: attribute
-  // values are strings, so no digit follows a colon there, and quotes inside them are escaped.
+  // Reads the number from the text, because JSON.parse would round it. Finds only the field of the message
+  // itself: attribute values are strings, so no digit follows a colon there, and quotes inside them are
+  // escaped.
   const timeNano = /"timeNano"\s*:\s*([1-9]\d{0,18})\b/.exec(line)?.[1];
   if (action === '' || timeNano === undefined) return null;
   const actor = asObject(message['Actor']);
@@ -38,7 +39,10 @@ export function parseDockerEvent(line: string): DockerEvent | null {
   };
 }
 
-/** Returns a text that is equal for two deliveries of one event. After a reconnect, the engine repeats some events. */
+/**
+ * Returns a text that is equal for two deliveries of one event. After a reconnect, the engine repeats some
+ * events.
+ */
 export function eventIdentity(event: DockerEvent): string {
   return `${event.type}\n${event.action}\n${event.actorId}\n${event.timeNano}`;
 }
@@ -49,9 +53,10 @@ export function actionName({ action }: Pick<DockerEvent, 'action'>): string {
 }
 
 /**
- * Frequent actions that change nothing about a container: a health probe causes three exec events, monitors poll `docker top`,
- * a terminal window causes resize, and `docker run` or `compose up` in the foreground causes attach and detach. The journal
- * skips them, and the registrator does not inspect a container after them.
+ * Frequent actions that change nothing about a container: a health probe causes three exec events, monitors
+ * poll `docker top`, a terminal window causes resize, and `docker run` or `compose up` in the foreground
+ * causes attach and detach. The journal skips them, and the registrator does not inspect a container after
+ * them.
  */
 export const routineActions = [
   'exec_create',
@@ -66,8 +71,8 @@ export const routineActions = [
 
 /**
  * Why events may be missing.
- * connected: the first connection (a late subscriber gets this at once). reconnected: the connection was lost.
- * stalled: this process read too late. overflow: a line was too long.
+ * connected: the first connection (a late subscriber gets this at once). reconnected: the connection was
+ * lost. stalled: this process read too late. overflow: a line was too long.
  * renewed: a silent connection was replaced; most likely nothing is missing.
  */
 export type GapReason = 'connected' | 'reconnected' | 'stalled' | 'overflow' | 'renewed';

@@ -106,8 +106,8 @@ const STATUS_CODES = {
 };
 
 /**
- * Sends a request to a path of the engine's API, and returns its answer. Unlike some of dockerode's own methods, it
- * takes an abort signal: a call without one could hang for ever.
+ * Sends a request to a path of the engine's API, and returns its answer. Unlike some of dockerode's own
+ * methods, it takes an abort signal: a call without one could hang for ever.
  */
 export function request(
   docker: Docker,
@@ -144,7 +144,9 @@ function dialerOf(docker: Docker): (request: Dialed) => Promise<unknown> {
   return promisify(modem.dial.bind(modem));
 }
 
-/** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */
+/**
+ * One container can have hundreds of megabytes of labels, which do not fit into the memory of this process.
+ */
 export const MAX_ANSWER_BYTES = 32 * 2 ** 20;
 
 /**
@@ -172,14 +174,18 @@ export async function readUpTo(stream: AsyncIterable<Buffer>, maxBytes: number):
   return Buffer.concat(chunks);
 }
 
-/** dockerode formats its agent for each request, even if it logs nothing. Formatting all connections was slow. */
+/**
+ * dockerode formats its agent for each request, even if it logs nothing. Formatting all connections was slow.
+ */
 export class EngineAgent extends Agent {
   [inspect.custom](): string {
     return 'EngineAgent';
   }
 }
 
-/** True if the other side has ended a connection that was kept open, for example with a restart of its host. */
+/**
+ * True if the other side has ended a connection that was kept open, for example with a restart of its host.
+ */
 export function isConnectionReset(reason: unknown): boolean {
   return (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
 }
@@ -190,9 +196,9 @@ const WITHOUT_VERSION = ['/_ping', '/version'];
 const WRONG_VERSION = /client version \S+ is too (old|new)/;
 
 /**
- * Connects dockerode with the engine at a socket, or with the one that an agent reaches. Its requests name a version
- * of the API that the engine speaks. If the engine changes its versions, one request fails, and the next one asks for
- * them again. Only an answer that the caller reads as a stream can have any size.
+ * Connects dockerode with the engine at a socket, or with the one that an agent reaches. Its requests name a
+ * version of the API that the engine speaks. If the engine changes its versions, one request fails, and the
+ * next one asks for them again. Only an answer that the caller reads as a stream can have any size.
  */
 export function openEngine(target: string | EngineAgent): Docker {
   const isSocket = typeof target === 'string';

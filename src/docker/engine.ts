@@ -60,7 +60,10 @@ class HostEngine extends HttpDockerClient {
   startPin: OwnContainers['startPin'] = (...args) => this.#own.startPin(...args);
   startJob: OwnContainers['startJob'] = (...args) => this.#own.startJob(...args);
 
-  /** The plugin's own containers, by the names that the plugin gave them. If two have the same name, the running one counts. */
+  /**
+   * The plugin's own containers, by the names that the plugin gave them. If two have the same name, the
+   * running one counts.
+   */
   async ownContainers(ctx: Ctx): Promise<ReadonlyMap<string, OwnContainer>> {
     const listed = new Map<string, OwnContainer>();
     const found = await this.list(ctx, 'containers', { label: [NAME_LABEL] });
@@ -73,8 +76,9 @@ class HostEngine extends HttpDockerClient {
   }
 
   /**
-   * Removes the stopped containers with this label for which `isOrphaned` returns true. Returns their names. Removes each by its
-   * ID and without force, so the engine keeps a container that was started meanwhile, or a new container with the same name.
+   * Removes the stopped containers with this label for which `isOrphaned` returns true. Returns their names.
+   * Removes each by its ID and without force, so the engine keeps a container that was started meanwhile, or
+   * a new container with the same name.
    */
   async removeOrphanedContainers(ctx: Ctx, label: string, isOrphaned: IsOrphaned): Promise<string[]> {
     const filters = { label: [label], status: ['created', 'exited', 'dead'] };
@@ -100,10 +104,11 @@ class HostEngine extends HttpDockerClient {
   }
 
   /**
-   * How often containers, also stopped ones by `docker cp`, have mounted the volume since that time. Does not count the mounts in
-   * which the engine copies files of an image.
+   * How often containers, also stopped ones by `docker cp`, have mounted the volume since that time. Does not
+   * count the mounts in which the engine copies files of an image.
    *
-   * The engine remembers 256 events, and none after a restart, which containers survive with live-restore. So the count is complete only if the engine still has an event from before that time.
+   * The engine remembers 256 events, and none after a restart, which containers survive with live-restore. So
+   * the count is complete only if the engine still has an event from before that time.
    * @throws `unavailable` otherwise
    */
   async mountsOf(ctx: Ctx, volume: string, sinceMs: number): Promise<number> {
@@ -117,9 +122,10 @@ class HostEngine extends HttpDockerClient {
   }
 
   /**
-   * True if the engine sees this directory in its own mount namespace. Requests a container with two bind mounts: of the
-   * directory, and of one that does not exist. The engine checks them in this order, and its error names the first one that is
-   * missing. It rejects the request as invalid, so it neither creates a container nor logs anything (Docker 20.10 to 28).
+   * True if the engine sees this directory in its own mount namespace. Requests a container with two bind
+   * mounts: of the directory, and of one that does not exist. The engine checks them in this order, and its
+   * error names the first one that is missing. It rejects the request as invalid, so it neither creates a
+   * container nor logs anything (Docker 20.10 to 28).
    */
   findsDirectory(ctx: Ctx, directory: string): Promise<boolean> {
     const bind = (Source: string, Target: string) =>

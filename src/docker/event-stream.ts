@@ -1,15 +1,16 @@
 /**
  * Follows the engine's events for ever.
  *
- * Events are only hints, because some can be missing. dockerd keeps only the last 256 events, drops events for slow readers
- * without notice (and slows down for everybody while it waits for such a reader), forgets all events when it restarts, and
- * reports nothing that happened while it was down. So this reader reports a `gap` whenever events may be missing: after each
- * connect, and after a stall of this process. A listener that needs the real state then lists the objects again.
+ * Events are only hints, because some can be missing. dockerd keeps only the last 256 events, drops events
+ * for slow readers without notice (and slows down for everybody while it waits for such a reader), forgets
+ * all events when it restarts, and reports nothing that happened while it was down. So this reader reports a
+ * `gap` whenever events may be missing: after each connect, and after a stall of this process. A listener
+ * that needs the real state then lists the objects again.
  *
- * After a reconnect, this reader requests the events since the last one, and those shortly before it: times in the stream are
- * not quite in order, and a Swarm event has the time when the Swarm's leader changed the object, by the leader's clock. It
- * skips events that it has seen before. It retries for ever. It replaces a connection that was silent for long, because a
- * connection can die unnoticed, for example behind a proxy.
+ * After a reconnect, this reader requests the events since the last one, and those shortly before it: times
+ * in the stream are not quite in order, and a Swarm event has the time when the Swarm's leader changed the
+ * object, by the leader's clock. It skips events that it has seen before. It retries for ever. It replaces a
+ * connection that was silent for long, because a connection can die unnoticed, for example behind a proxy.
  */
 import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
@@ -42,8 +43,8 @@ const defaults = {
   /** Number of events that are recognized if they arrive again. */
   remembered: 4_096,
   /**
-   * If this process reads events with this delay or more, some may be missing: dockerd queues 1,024 for it, waits 100 ms, then
-   * drops them.
+   * If this process reads events with this delay or more, some may be missing: dockerd queues 1,024 for it,
+   * waits 100 ms, then drops them.
    */
   stallMs: 1_000,
   /** Pause before a stall is reported. Several stalls in this time cause one gap. */
@@ -210,7 +211,8 @@ export class EventStream {
       if (lateMs < stallMs) return;
       this.#stalled ??= setTimeout(() => {
         this.#stalled = undefined;
-        // dockerd drops events only when its queue is full, so some events would have arrived. On an overloaded host, handling a needless gap would cause the next stall.
+        // dockerd drops events only when its queue is full, so some events would have arrived. On an
+        // overloaded host, handling a needless gap would cause the next stall.
         if (this.#counts.events === eventsBefore) return;
         const detail = `the plugin read Docker's events ${String(Math.round(lateMs))} ms late: some events are possibly missing`;
         if (this.#connected) this.#publish(gap('stalled', detail, nowNano() - 60_000_000_000n));

@@ -1,9 +1,10 @@
 /**
- * All access to the files of users on a host goes through this module: the plugin itself sees only /var/lib and /run.
+ * All access to the files of users on a host goes through this module: the plugin itself sees only /var/lib
+ * and /run.
  *
- * The engine mounts a path into a helper container that never starts, and copies it from there as a tar archive.
- * So symbolic links resolve as on the host, a mount that hangs blocks no thread of the plugin, a pipe or
- * a device is never opened, and another host's files need its setting CLUSTER_API.
+ * The engine mounts a path into a helper container that never starts, and copies it from there as a tar
+ * archive. So symbolic links resolve as on the host, a mount that hangs blocks no thread of the plugin, a
+ * pipe or a device is never opened, and another host's files need its setting CLUSTER_API.
  */
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../context.js';
@@ -23,7 +24,8 @@ import {
 } from './tar.js';
 
 /**
- * `file` means anything that is not a directory, including a socket or a device. `unknown`: the engine's answer is inconclusive.
+ * `file` means anything that is not a directory, including a socket or a device. `unknown`: the engine's
+ * answer is inconclusive.
  */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
 
@@ -67,14 +69,19 @@ export class HostFiles {
   readonly #engine: FileEngine;
   readonly #helper: string;
 
-  /** @param helper name of the container that exists while a file is read or written. It is fixed, so a crash leaves at most one */
+  /**
+   * @param helper name of the container that exists while a file is read or written. It is fixed, so a crash
+   * leaves at most one
+   */
   constructor(engine: FileEngine, helper: string) {
     this.#engine = engine;
     this.#helper = helper;
   }
 
   /**
-   * Finds the kind of a path from an error of the engine. It requests a container with two mounts: the path, and a nonexistent name below it. The engine creates nothing, and its error says which mount is invalid, and why.
+   * Finds the kind of a path from an error of the engine. It requests a container with two mounts: the path,
+   * and a nonexistent name below it. The engine creates nothing, and its error says which mount is invalid,
+   * and why.
    */
   async kindOf(ctx: Ctx, file: string): Promise<PathKind> {
     const binds = [
@@ -116,7 +123,8 @@ export class HostFiles {
   /** Returns the owner and the mode of a directory. */
   async describeDirectory(ctx: Ctx, directory: string): Promise<TarEntry> {
     const bind = bindUnderBaseName(directory);
-    // Try without submounts, because the engine reads ahead and could block on a hung mount. In a user namespace, Linux can refuse that.
+    // Try without submounts, because the engine reads ahead and could block on a hung mount. In a user
+    // namespace, Linux can refuse that.
     const archive = await this.#pack(
       ctx,
       { ...bind, BindOptions: { NonRecursive: true } },
@@ -136,7 +144,9 @@ export class HostFiles {
   }
 
   /**
-   * Copies a small file or directory to the same path on another host, with its owners and modes. Missing parent directories also get their owners and modes from this host, because these may be the only protection of a password file.
+   * Copies a small file or directory to the same path on another host, with its owners and modes. Missing
+   * parent directories also get their owners and modes from this host, because these may be the only
+   * protection of a password file.
    */
   async copy(ctx: Ctx, file: string, to: HostFiles): Promise<void> {
     const missing: string[] = [];
@@ -213,7 +223,10 @@ export class HostFiles {
   }
 }
 
-/** The engine reports no error for a file that it cannot open, such as one on an NFS share that denies root. It ends the archive there. */
+/**
+ * The engine reports no error for a file that it cannot open, such as one on an NFS share that denies root.
+ * It ends the archive there.
+ */
 function unreadable(file: string): (cause: unknown) => never {
   return (cause) => {
     throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`, { cause });

@@ -40,7 +40,9 @@ const CHANGE_TIMEOUT_MS = 120_000;
 const DEFAULT_STOP_SECONDS = 10;
 /** How long to wait for a container whose stop timeout is unlimited. */
 const UNLIMITED_STOP_SECONDS = 600;
-/** A name that the engine can mistake for the beginning of an ID. It shows IDs with at least 12 characters. */
+/**
+ * A name that the engine can mistake for the beginning of an ID. It shows IDs with at least 12 characters.
+ */
 const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
 
 export class HttpDockerClient extends DockerClient {
@@ -52,7 +54,9 @@ export class HttpDockerClient extends DockerClient {
     this.#docker = docker;
   }
 
-  /** True if the API answers now. While the engine starts or stops, its socket is missing or does not answer. */
+  /**
+   * True if the API answers now. While the engine starts or stops, its socket is missing or does not answer.
+   */
   answers(ctx: Ctx): Promise<boolean> {
     const ping = (signal: AbortSignal) => request(this.#docker, '/_ping', signal);
     return call(ctx, 'ping the engine', ping, PING_TIMEOUT_MS).then(
@@ -152,12 +156,16 @@ export class HttpDockerClient extends DockerClient {
 
   async writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void> {
     await this.#rejectUnknownName(ctx, 'containers', container);
-    // The archive has only the last part of the path, and the engine unpacks it only into a directory that exists.
+    // The archive has only the last part of the path, and the engine unpacks it only into a directory that
+    // exists.
     await this.writeArchive(ctx, container, '/', writeTar([{ name: path.slice(1), content: '' }]));
     await this.writeArchive(ctx, container, posix.dirname(path), archive);
   }
 
-  /** Returns a path of a container as a tar archive. If that is longer than the limit, it is cut off somewhere after it. */
+  /**
+   * Returns a path of a container as a tar archive. If that is longer than the limit, it is cut off somewhere
+   * after it.
+   */
   readArchive(ctx: Ctx, containerId: string, path: string, maxBytes: number): Promise<Buffer> {
     const archive = `${pathOf('containers', containerId)}/archive`;
     const read = async (signal: AbortSignal) =>
@@ -245,7 +253,8 @@ export class HttpDockerClient extends DockerClient {
   }
 
   /**
-   * True if no object has this name, so that the engine would treat it as an ID prefix. Uses a list, because an inspection fails if several IDs match.
+   * True if no object has this name, so that the engine would treat it as an ID prefix. Uses a list, because
+   * an inspection fails if several IDs match.
    */
   async #isUnknownName(ctx: Ctx, collection: Collection, key: string): Promise<boolean> {
     if (!HEXADECIMAL_NAME.test(key)) return false;
@@ -263,7 +272,8 @@ export class HttpDockerClient extends DockerClient {
   }
 
   /**
-   * Sends a change. The engine answers 404 if an image or a network is missing. That is a final error: an operation must not retry it as it retries while the engine is down.
+   * Sends a change. The engine answers 404 if an image or a network is missing. That is a final error: an
+   * operation must not retry it as it retries while the engine is down.
    */
   async #post(ctx: Ctx, what: string, path: string, options: RequestOptions = {}): Promise<void> {
     const post = (signal: AbortSignal) =>

@@ -2,7 +2,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Image } from './shapes.js';
 
-/** True if two inspections describe the same image. The ID alone does not tell, because it depends on how the engine stores images. */
+/**
+ * True if two inspections describe the same image. The ID alone does not tell, because it depends on how the
+ * engine stores images.
+ */
 export function isSameImage(one: Image, other: Image): boolean {
   return (
     one.Id === other.Id ||

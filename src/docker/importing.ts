@@ -1,5 +1,6 @@
 /**
- * This is separate from own-image.ts, because the plugin needs it before it listens, and Docker's client is slow to load.
+ * This is separate from own-image.ts, because the plugin needs it before it listens, and Docker's client is
+ * slow to load.
  */
 
 /** Why containers of the plugin cannot start during the import. */

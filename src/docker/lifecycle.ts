@@ -10,17 +10,22 @@ import { dependenciesOf, isRunning, type SavedContainer } from './saved-containe
 const HEALTH_POLL_MS = 100;
 const SETTLE_POLL_MS = 500;
 /**
- * An application may keep exiting until its database answers. Docker's pauses before this many restarts add up to about 25 s.
+ * An application may keep exiting until its database answers. Docker's pauses before this many restarts add
+ * up to about 25 s.
  */
 const MAX_RESTARTS = 8;
 
-/** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
+/**
+ * Stops each container after those that depend on it. After an abort it begins no more stops, but waits for
+ * those in progress.
+ */
 export async function stopContainers(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly SavedContainer[],
 ): Promise<void> {
-  // Do not abort a stop: the engine would finish it anyway. An undo would then find the container still running, and would not restart it.
+  // Do not abort a stop: the engine would finish it anyway. An undo would then find the container still
+  // running, and would not restart it.
   const lasting = { ...ctx, signal: new AbortController().signal };
   const stops = new Map<SavedContainer, Promise<void>>();
   for (const container of containers.toReversed()) {
@@ -37,8 +42,10 @@ export async function stopContainers(
 }
 
 /**
- * Starts each container that was running, after those that it depends on. If one fails, it still starts the others, and then rejects.
- * @param startOne the default starts a container by its name, because the saved ID may be from another host or an earlier container
+ * Starts each container that was running, after those that it depends on. If one fails, it still starts the
+ * others, and then rejects.
+ * @param startOne the default starts a container by its name, because the saved ID may be from another host
+ * or an earlier container
  */
 export async function startContainers(
   ctx: Ctx,
@@ -50,7 +57,8 @@ export async function startContainers(
   const awaitDependencies = async (container: SavedContainer): Promise<void> => {
     const earlier = containers.slice(0, containers.indexOf(container));
     for (const { container: other, mustBeHealthy } of dependenciesOf(container, earlier)) {
-      // Follow dependencies through containers that do not start: an application often depends on its database only through a finished migration.
+      // Follow dependencies through containers that do not start: an application often depends on its
+      // database only through a finished migration.
       await (starts.get(other)?.catch(() => undefined) ?? awaitDependencies(other));
       if (mustBeHealthy) await untilHealthIsKnown(ctx, engine, other.name);
     }
@@ -71,7 +79,8 @@ export async function startUnlessRunning(ctx: Ctx, engine: DockerClient, key: st
 }
 
 /**
- * Waits until the container is healthy or unhealthy. The retries of its health check limit the wait. An unhealthy container does not block the start of others, because they ran together before.
+ * Waits until the container is healthy or unhealthy. The retries of its health check limit the wait. An
+ * unhealthy container does not block the start of others, because they ran together before.
  */
 async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string): Promise<void> {
   for (;;) {

@@ -1,6 +1,6 @@
 /**
- * Lists and inspects the objects of an engine for the registrator. They stay as the engine has sent them, without
- * the defaults of shapes.ts, because users write policies against `docker inspect`.
+ * Lists and inspects the objects of an engine for the registrator. They stay as the engine has sent them,
+ * without the defaults of shapes.ts, because users write policies against `docker inspect`.
  */
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
@@ -60,8 +60,8 @@ export interface EngineObjects {
   /**
    * Returns the inspection, or null if the object is gone.
    * A container that was started by the ID of its image also has the field `ImageTags`, and one
-   * that uses the network of another container has that one's name and network settings as `NetworkOwner`. Labels of Compose are left
-   * out if all of them come from the image.
+   * that uses the network of another container has that one's name and network settings as `NetworkOwner`.
+   * Labels of Compose are left out if all of them come from the image.
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
    */
   inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null>;
@@ -110,7 +110,9 @@ async function pastSignals(docker: Docker, abortSignal: AbortSignal): Promise<Do
   return events;
 }
 
-/** The ID of a container's image, if the container was started by this ID or its beginning instead of a name. */
+/**
+ * The ID of a container's image, if the container was started by this ID or its beginning instead of a name.
+ */
 export function imageIdOf(container: Inspected): string | null {
   const id = asText(container['Image']);
   const given = asText(asObject(container['Config'])['Image']).replace(/^sha256:/, '');
@@ -123,7 +125,8 @@ export function networkOwnerOf(container: Inspected): string | null {
 }
 
 /**
- * Returns an error handler that gives `otherwise` for Swarm's kinds if the engine is not, or no longer, a manager.
+ * Returns an error handler that gives `otherwise` for Swarm's kinds if the engine is not, or no longer, a
+ * manager.
  */
 function unlessManager<T>(kind: ObjectKind, otherwise: T): (reason: unknown) => T {
   return (reason) => {
@@ -187,7 +190,8 @@ async function withRelated(docker: Docker, container: Inspected, signal: AbortSi
 }
 
 /**
- * Removes Compose labels that come from the image. Otherwise `docker run` of an image that Compose has built would get the names and routes of that Compose service.
+ * Removes Compose labels that come from the image. Otherwise `docker run` of an image that Compose has built
+ * would get the names and routes of that Compose service.
  */
 async function withoutInheritedProject(container: Inspected, inspectImage: InspectImage): Promise<Inspected> {
   const labels = Object.entries(labelsOf(container));

@@ -12,7 +12,9 @@ import type { CephImage } from './ceph-image.js';
 import { call, CALL_TIMEOUT_MS, orAbsent, statusOf } from './engine-call.js';
 import type { OwnImage } from './own-image.js';
 
-/** Called with `created` if there was no container, and with `replaced` if the new one replaces a stopped one. */
+/**
+ * Called with `created` if there was no container, and with `replaced` if the new one replaces a stopped one.
+ */
 export type OnCreate = (how: 'created' | 'replaced') => void;
 
 export interface OwnContainerSpec {
@@ -95,9 +97,10 @@ export class OwnContainers {
   }
 
   /**
-   * Makes sure that a container of the plugin's image runs under this name. Creates a missing container, and recreates one that
-   * does not run. Idempotent.
-   * @param onCreate is called before a new container starts, because the engine finishes a start even if this call times out
+   * Makes sure that a container of the plugin's image runs under this name. Creates a missing container, and
+   * recreates one that does not run. Idempotent.
+   * @param onCreate is called before a new container starts, because the engine finishes a start even if this
+   * call times out
    */
   async ensureContainer(ctx: Ctx, spec: OwnContainerSpec, onCreate?: OnCreate): Promise<void> {
     const options = await this.#optionsOf(ctx, spec);
@@ -108,8 +111,8 @@ export class OwnContainers {
       if (found) {
         const isRunning = found.State.Running && !found.State.Restarting && isCreatedByPlugin(found, spec);
         if (isRunning && (await hasProcesses(container, abortSignal))) return;
-        // The container does not run, or the plugin did not create it. Replaces it instead of starting it, because an older
-        // version of the plugin may have created it with another configuration.
+        // The container does not run, or the plugin did not create it. Replaces it instead of starting it,
+        // because an older version of the plugin may have created it with another configuration.
         await stopAndRemove(container, 0, abortSignal);
         await this.#create(options, abortSignal);
       }
@@ -120,8 +123,8 @@ export class OwnContainers {
   }
 
   /**
-   * Runs `command`, a program of the plugin's image, to its end in a new container, and removes that. If an earlier call has left a
-   * container of this name, waits for its end first.
+   * Runs `command`, a program of the plugin's image, to its end in a new container, and removes that. If an
+   * earlier call has left a container of this name, waits for its end first.
    */
   async runJob(ctx: Ctx, spec: OwnContainerSpec): Promise<JobResult> {
     const options = asJob(await this.#optionsOf(ctx, spec));
@@ -145,7 +148,10 @@ export class OwnContainers {
     });
   }
 
-  /** Creates and starts the container of a job, in place of any with its name. The engine removes it when it ends. */
+  /**
+   * Creates and starts the container of a job, in place of any with its name. The engine removes it when it
+   * ends.
+   */
   async startJob(ctx: Ctx, spec: JobContainerSpec): Promise<void> {
     // Docker's default AppArmor profile forbids mount(2), even with SYS_ADMIN.
     const securityOptions = ['label=disable', 'no-new-privileges'].concat(
@@ -183,15 +189,18 @@ export class OwnContainers {
   }
 
   /**
-   * Creates the container under its sleeping name, so that `ensureContainer` only has to start it. Despite its restart policy,
-   * the engine never starts a container that has not run before. Idempotent.
+   * Creates the container under its sleeping name, so that `ensureContainer` only has to start it. Despite
+   * its restart policy, the engine never starts a container that has not run before. Idempotent.
    */
   async createAsleep(ctx: Ctx, spec: OwnContainerSpec): Promise<void> {
     const options = { ...(await this.#optionsOf(ctx, spec)), name: `${spec.name}${ASLEEP}` };
     await call(ctx, `create container ${options.name}`, (signal) => this.#create(options, signal));
   }
 
-  /** Returns false if there is no sleeping container. Removes one that is outdated, or that somebody else has started. */
+  /**
+   * Returns false if there is no sleeping container. Removes one that is outdated, or that somebody else has
+   * started.
+   */
   async #wake(spec: OwnContainerSpec, options: CreateOptions, abortSignal: AbortSignal): Promise<boolean> {
     const named = this.#docker.getContainer(`${spec.name}${ASLEEP}`);
     const found = await orAbsent(() => named.inspect({ abortSignal }), null);
@@ -207,7 +216,8 @@ export class OwnContainers {
         return true;
       }
     } catch (reason) {
-      // For example, a prune has just removed it. If the reason stays, the start of a new container reports it.
+      // For example, a prune has just removed it. If the reason stays, the start of a new container reports
+      // it.
       if (statusOf(reason) === undefined) throw reason;
     }
     await stopAndRemove(container, 0, abortSignal);
@@ -223,8 +233,8 @@ export class OwnContainers {
   }
 
   /**
-   * Stops the container with SIGTERM, waits up to graceSeconds, then removes it, even if it was renamed. Succeeds if there is
-   * none.
+   * Stops the container with SIGTERM, waits up to graceSeconds, then removes it, even if it was renamed.
+   * Succeeds if there is none.
    */
   removeContainer(ctx: Ctx, name: string, graceSeconds: number): Promise<void> {
     const run = async (abortSignal: AbortSignal) => {
@@ -239,8 +249,9 @@ export class OwnContainers {
   }
 
   /**
-   * Returns the container that already has this name, or null after creating one. The engine finishes a creation even if the caller
-   * has disconnected. So the call continues in the background, and the name stays locked until the engine has answered.
+   * Returns the container that already has this name, or null after creating one. The engine finishes a
+   * creation even if the caller has disconnected. So the call continues in the background, and the name stays
+   * locked until the engine has answered.
    */
   async #create(options: CreateOptions, signal: AbortSignal): Promise<Docker.ContainerInspectInfo | null> {
     const { name } = options;
@@ -258,15 +269,16 @@ export class OwnContainers {
       const container = this.#docker.getContainer(name);
       const found = await orAbsent(() => container.inspect({ abortSignal: signal }), null);
       if (found) return found;
-      // The name is taken but has no container: the engine is still creating or removing one for an earlier process.
+      // The name is taken but has no container: the engine is still creating or removing one for an earlier
+      // process.
       await sleep(POLL_MS, signal);
     }
   }
 }
 
 /**
- * Resolves when the container is gone. Succeeds if there is none. The engine finishes a removal even if the caller has
- * disconnected. Meanwhile, it rejects a second removal (409).
+ * Resolves when the container is gone. Succeeds if there is none. The engine finishes a removal even if the
+ * caller has disconnected. Meanwhile, it rejects a second removal (409).
  */
 async function stopAndRemove(
   container: Docker.Container,
@@ -292,17 +304,24 @@ async function stopAndRemove(
   }, undefined);
 }
 
-/** True if the container mounts a directory of the spec. The name alone proves nothing: another program can use it too. */
+/**
+ * True if the container mounts a directory of the spec. The name alone proves nothing: another program can
+ * use it too.
+ */
 function isCreatedByPlugin({ Mounts }: Docker.ContainerInspectInfo, { binds }: OwnContainerSpec): boolean {
   return binds.length === 0 || binds.some(({ source }) => Mounts.some(({ Source }) => Source === source));
 }
 
-/** The engine's errors for a container without processes. Excludes errors about `ps`, which may be missing on the host. */
+/**
+ * The engine's errors for a container without processes. Excludes errors about `ps`, which may be missing on
+ * the host.
+ */
 const NO_PROCESSES = /container (?:\S+ )?is not running|no such process|(?:task|process) \S+:? not found/i;
 
 /**
- * True if the container has processes. If containerd dies together with a container, the engine misses the end of the container
- * and reports it as running for ever. But then the engine cannot list the processes of the container.
+ * True if the container has processes. If containerd dies together with a container, the engine misses the
+ * end of the container and reports it as running for ever. But then the engine cannot list the processes of
+ * the container.
  */
 async function hasProcesses(container: Docker.Container, abortSignal: AbortSignal): Promise<boolean> {
   try {
@@ -313,12 +332,15 @@ async function hasProcesses(container: Docker.Container, abortSignal: AbortSigna
   }
 }
 
-/** How many files a role may have open: newer engines allow only 1,024 by default, and older ones up to a billion. */
+/**
+ * How many files a role may have open: newer engines allow only 1,024 by default, and older ones up to a
+ * billion.
+ */
 const OPEN_FILES = 65_536;
 
 /**
- * The highest limit that the engine can certainly give to a container: the one that it gave to this process. On a host that is a
- * container itself, the engine fails to start containers with more.
+ * The highest limit that the engine can certainly give to a container: the one that it gave to this process.
+ * On a host that is a container itself, the engine fails to start containers with more.
  */
 async function openFilesLimit(): Promise<number> {
   const limits = await readFile('/proc/self/limits', 'utf8');
@@ -355,7 +377,8 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
       NetworkMode: spec.hasNetwork ? 'host' : 'none',
       // A quarter of the default, so that applications come first on a busy host.
       CpuShares: 256,
-      // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a database instead.
+      // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a
+      // database instead.
       OomScoreAdj: 1000,
       Tmpfs: Object.fromEntries(inMemory),
       // dockerode's type asks for volume options that the engine does not need.
@@ -372,7 +395,8 @@ function asPin(
   { Config, Id }: Docker.ImageInspectInfo,
 ): CreateOptions {
   const inherited = Object.keys(asObject(Config.Labels)).map((name) => [name, ''] as const);
-  // Cover the image's volume paths with tmpfs. Otherwise the engine would create an anonymous volume for each.
+  // Cover the image's volume paths with tmpfs. Otherwise the engine would create an anonymous volume for
+  // each.
   const covers = Object.keys(asObject(Config.Volumes)).map((Target) => ({ Type: 'tmpfs', Target }));
   const held = 'volume' in pinned ? [pinned.volume] : [];
   const volumes = held.map((Source) => {
@@ -412,7 +436,8 @@ function createOptions(
     name: spec.name,
     Image: image.id,
     Cmd: [...spec.command],
-    // The container reports the name of its image, so that the plugin finds containers of older images after an upgrade.
+    // The container reports the name of its image, so that the plugin finds containers of older images after
+    // an upgrade.
     Env: [`OPENEBS_IMAGE=${image.name}`],
     Labels: { ...spec.labels, [NAME_LABEL]: spec.name },
     StopTimeout: spec.stopTimeoutSeconds,
@@ -422,8 +447,8 @@ function createOptions(
       NetworkMode: 'host',
       // With userns-remap, a remapped root could neither mount nor read the pool.
       UsernsMode: 'host',
-      // A role writes only to its bind mounts and to /run, which has the socket of tgtd and the disk file that an initiator
-      // exports with QEMU.
+      // A role writes only to its bind mounts and to /run, which has the socket of tgtd and the disk file
+      // that an initiator exports with QEMU.
       ReadonlyRootfs: true,
       Tmpfs: { '/run': 'rw,nosuid,nodev,noexec,mode=700,size=4m' },
       Ulimits: [
@@ -431,7 +456,8 @@ function createOptions(
         { Name: 'core', Soft: 0, Hard: 0 },
         { Name: 'nofile', Soft: openFiles, Hard: openFiles },
       ],
-      // Far more than a role needs. Memory has no limit: an initiator that is killed for exceeding one would lose data.
+      // Far more than a role needs. Memory has no limit: an initiator that is killed for exceeding one would
+      // lose data.
       PidsLimit: 1024,
       CapDrop: ['ALL'],
       CapAdd: [...spec.capabilities],

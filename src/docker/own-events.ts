@@ -1,4 +1,7 @@
-/** Events of the plugin itself, in the form of Docker's. They go into the journal and the metrics, but not to policies. */
+/**
+ * Events of the plugin itself, in the form of Docker's. They go into the journal and the metrics, but not to
+ * policies.
+ */
 import type { DockerEvent, EventListener } from './docker-event.js';
 
 export type OwnEvent = Pick<DockerEvent, 'type' | 'action' | 'actorId' | 'attributes'>;

@@ -1,8 +1,9 @@
 /**
- * The image of the plugin's own containers. The plugin contains it as image.tar.gz, and its description as image.json.
+ * The image of the plugin's own containers. The plugin contains it as image.tar.gz, and its description as
+ * image.json.
  *
- * Never use the image by its name: anybody who can build images can reuse the name, and containers of that image would get the
- * privileges of the data plane. Only the ID identifies the content.
+ * Never use the image by its name: anybody who can build images can reuse the name, and containers of that
+ * image would get the privileges of the data plane. Only the ID identifies the content.
  */
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -141,7 +142,8 @@ export class OwnImage {
   }
 
   /**
-   * Pulls the image, unless a user has already pulled it. Only a user can pull from a private registry, because Docker keeps the password in the client.
+   * Pulls the image, unless a user has already pulled it. Only a user can pull from a private registry,
+   * because Docker keeps the password in the client.
    */
   async #pull(ctx: Ctx, source: PublishedImage): Promise<string> {
     const name = await source.findName(ctx);
@@ -209,8 +211,8 @@ function splitReference(reference: string): [repository: string, tag: string] {
 const DEFAULT_PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 /**
- * Compares the configuration as well as the files, because a derived image can add variables or a health check without changing
- * a file.
+ * Compares the configuration as well as the files, because a derived image can add variables or a health
+ * check without changing a file.
  */
 function hasContent(
   { RootFS, Config }: Docker.ImageInspectInfo,

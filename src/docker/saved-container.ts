@@ -1,4 +1,7 @@
-/** Turns the inspection of a container into the request that creates it again, and orders containers by their dependencies. */
+/**
+ * Turns the inspection of a container into the request that creates it again, and orders containers by their
+ * dependencies.
+ */
 import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
@@ -17,7 +20,10 @@ import {
 export const savedImageShape = z.object({
   reference: z.string(),
   id: z.string(),
-  /** What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry is known to have it. */
+  /**
+   * What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry
+   * is known to have it.
+   */
   digest: z.string().optional(),
 });
 /** An image, with the reference by which a container or a project uses it. */
@@ -46,7 +52,10 @@ export const HASH_LABEL = 'com.docker.compose.config-hash';
 /** Entries such as `db:service_healthy:false`, with commas between them. Compose 1 does not set it. */
 const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
 
-/** Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new container for its own. */
+/**
+ * Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new
+ * container for its own.
+ */
 export function saveContainer(inspected: Container): SavedContainer {
   const spec = {
     ...configOf(inspected),
@@ -69,11 +78,14 @@ export function isRunning(inspected: Container | null): boolean {
   return inspected?.State.Running === true;
 }
 
-/** Leaves out what the engine has filled in for this one container, and would reject or misread in a request. */
+/**
+ * Leaves out what the engine has filled in for this one container, and would reject or misread in a request.
+ */
 function configOf(inspected: Container): ContainerSpec {
   const { Hostname, Domainname, ExposedPorts, Entrypoint, ...rest } = inspected.Config;
   const { NetworkMode, UTSMode } = inspected.HostConfig;
-  // Without an entrypoint in the request, the engine would use that of the image, which the user may have switched off.
+  // Without an entrypoint in the request, the engine would use that of the image, which the user may have
+  // switched off.
   const config = { ...rest, Entrypoint: (Entrypoint ?? []).length > 0 ? Entrypoint : [''] };
   if (NetworkMode?.startsWith('container:') === true) return config;
   const isChosen = Hostname !== shortIdOf(inspected) && UTSMode !== 'host';

@@ -6,7 +6,8 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 const mutexes = new WeakMap<DockerClient, KeyedMutex>();
 
 /**
- * Runs a change while no other change runs for the same object and engine client. It does not lock out users or other hosts.
+ * Runs a change while no other change runs for the same object and engine client. It does not lock out users
+ * or other hosts.
  * @param object such as `network proxy`
  */
 export function changeShared<Result>(

@@ -5,7 +5,10 @@ import { AppError } from '../errors.js';
 import { call, openEngine, request } from './engine-call.js';
 
 export interface SwarmNode {
-  /** The IP address from which the node connected to a manager. For a leader, this can be 0.0.0.0 or 127.0.0.1. */
+  /**
+   * The IP address from which the node connected to a manager. For a leader, this can be 0.0.0.0 or
+   * 127.0.0.1.
+   */
   readonly address: string;
   /** Its advertised `HOST:PORT` for managers; null for a worker. */
   readonly managerAddress: string | null;
@@ -13,7 +16,8 @@ export interface SwarmNode {
 }
 
 /**
- * The answer of an engine that is not a manager. If the Swarm has no leader, the status is the same but the text is different.
+ * The answer of an engine that is not a manager. If the Swarm has no leader, the status is the same but the
+ * text is different.
  */
 const NO_MANAGER = /not (a swarm manager|part of a swarm)/i;
 
@@ -21,7 +25,8 @@ const NO_MANAGER = /not (a swarm manager|part of a swarm)/i;
 export interface EngineSwarm {
   /**
    * All nodes. On a worker, which cannot list them, only the managers.
-   * @throws AppError `unavailable` when the engine does not answer, is not part of a Swarm, or the Swarm has no leader.
+   * @throws AppError `unavailable` when the engine does not answer, is not part of a Swarm, or the Swarm has
+   * no leader.
    */
   nodes(ctx: Ctx): Promise<readonly SwarmNode[]>;
 }
@@ -56,8 +61,8 @@ async function readSwarmInfo(docker: Docker, signal: AbortSignal): Promise<Swarm
 }
 
 /**
- * True if the engine may be a manager of a Swarm; a locked or starting member may be one. Ask before a request for Swarm's
- * objects, because any other engine logs an error for each such request.
+ * True if the engine may be a manager of a Swarm; a locked or starting member may be one. Ask before a
+ * request for Swarm's objects, because any other engine logs an error for each such request.
  */
 export async function mayBeManager(docker: Docker, signal: AbortSignal): Promise<boolean> {
   const { LocalNodeState: state, ControlAvailable: isManager } = await readSwarmInfo(docker, signal);

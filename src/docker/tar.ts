@@ -38,7 +38,10 @@ export interface TarLink {
 /** What an archive says about an entry. `type` is a word such as `file`, `directory` or `fifo`. */
 export type TarEntry = Pick<Header, 'name' | 'type' | 'size' | 'mode' | 'uid' | 'gid' | 'mtime'>;
 
-/** tar-stream recurses for each header within a chunk, so a large chunk of empty headers would overflow the stack. */
+/**
+ * tar-stream recurses for each header within a chunk, so a large chunk of empty headers would overflow the
+ * stack.
+ */
 const CHUNK_BYTES = 2 ** 15;
 
 /**

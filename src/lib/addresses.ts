@@ -30,8 +30,8 @@ export function reachableAddresses(interfaces: Interfaces): HostAddress[] {
     .filter(([name]) => !CONTAINER_NETWORKS.test(name))
     .flatMap(([name, addresses]) => (addresses ?? []).map((one) => ({ name, ...one })))
     .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
-  // Other bridges named `br-NAME` usually belong to Docker networks too. So the function returns their addresses only if the
-  // host has no others: `br-lan` can be its only connection to other hosts.
+  // Other bridges named `br-NAME` usually belong to Docker networks too. So the function returns their
+  // addresses only if the host has no others: `br-lan` can be its only connection to other hosts.
   const certain = found.filter(({ name }) => !name.startsWith('br-'));
   return certain.length > 0 ? certain : found;
 }

@@ -1,9 +1,11 @@
 /**
- * Bounds the number of connections that a TCP server accepts per second. Even one that sends nothing costs an accept and a close.
- * The others wait in the kernel's backlog, and cost this process nothing. docs/security.md has these numbers.
+ * Bounds the number of connections that a TCP server accepts per second. Even one that sends nothing costs an
+ * accept and a close. The others wait in the kernel's backlog, and cost this process nothing.
+ * docs/security.md has these numbers.
  *
- * Node has no public way to pause a listener, so this uses its handle: `readStop` takes the socket out of the event loop, and
- * `readStart` puts it back. The plugin brings its own Node, and test/unit/lib/bounded-listener.test.ts fails if a new one differs.
+ * Node has no public way to pause a listener, so this uses its handle: `readStop` takes the socket out of the
+ * event loop, and `readStart` puts it back. The plugin brings its own Node, and
+ * test/unit/lib/bounded-listener.test.ts fails if a new one differs.
  */
 import { once } from 'node:events';
 import net from 'node:net';
@@ -14,7 +16,10 @@ export const ACCEPTS_AT_ONCE = 512;
 /** A connection costs the plugin about 0.25 ms, so this is a quarter of a core. */
 export const ACCEPTS_PER_SECOND = 1000;
 const PAUSE_MS = 50;
-/** The most that Linux allows by default. While the backlog is full, the kernel drops new connections, also those of hosts. */
+/**
+ * The most that Linux allows by default. While the backlog is full, the kernel drops new connections, also
+ * those of hosts.
+ */
 const BACKLOG = 4096;
 /** How long a caller should wait for such a server. A full backlog takes 4 s, and longer on a busy host. */
 export const BACKLOG_WAIT_MS = 10_000;

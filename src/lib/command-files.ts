@@ -1,7 +1,8 @@
 /** Where a host has the command `docker openebs`. The plugin puts it there (app/startup/command.ts). */
 
 /**
- * Contains the command, `uninstall.sh`, and a directory with their files. Unlike the state directory, every user can read it.
+ * Contains the command, `uninstall.sh`, and a directory with their files. Unlike the state directory, every
+ * user can read it.
  */
 export const COMMAND_DIRECTORY = '/var/lib/openebs-cli';
 /** The program that docker runs. */

@@ -1,6 +1,6 @@
 /**
- * Calls `operation` for each item, up to `atOnce` at the same time. After a failure it skips the remaining items, waits for the
- * calls in progress, and rejects with the first failure.
+ * Calls `operation` for each item, up to `atOnce` at the same time. After a failure it skips the remaining
+ * items, waits for the calls in progress, and rejects with the first failure.
  */
 export async function forEachConcurrently<T>(
   items: readonly T[],

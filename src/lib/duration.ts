@@ -1,8 +1,8 @@
 const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /**
- * Converts `500ms`, `25s`, `1.5h` or `7d` to milliseconds. Returns undefined for anything else, also for a number without a
- * unit.
+ * Converts `500ms`, `25s`, `1.5h` or `7d` to milliseconds. Returns undefined for anything else, also for a
+ * number without a unit.
  */
 export function parseDuration(text: string): number | undefined {
   const match = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|h|d)$/.exec(text);

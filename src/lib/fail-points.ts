@@ -1,11 +1,12 @@
 /**
- * Named places where a test can kill or fail this process, to check that the next start recovers from what a crash
- * leaves behind. A point does nothing unless an environment variable enables it. config.json does not declare that variable, so
- * nobody can set it on an installed plugin.
+ * Named places where a test can kill or fail this process, to check that the next start recovers from what a
+ * crash leaves behind. A point does nothing unless an environment variable enables it. config.json does not
+ * declare that variable, so nobody can set it on an installed plugin.
  *
- * The variable names a file, which the process reads at each point. `{"action": "kill", "point": NAME, "hit": 2}` kills the
- * process when it reaches that point for the second time (default: the first); before that, the process removes the file.
- * `record` adds the name of each point to FILE.log. `wait` holds only the work that reaches the point, until the file changes.
+ * The variable names a file, which the process reads at each point. `{"action": "kill", "point": NAME, "hit":
+ * 2}` kills the process when it reaches that point for the second time (default: the first); before that, the
+ * process removes the file. `record` adds the name of each point to FILE.log. `wait` holds only the work that
+ * reaches the point, until the file changes.
  */
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { AppError } from '../errors.js';
@@ -21,8 +22,8 @@ type Hook = (point: FailPoint) => Promise<void> | undefined;
 let hook: Hook | null = null;
 
 /**
- * Marks a place where a test can kill or fail the process. Returns undefined if the points are not armed, so that callers do
- * not wait.
+ * Marks a place where a test can kill or fail the process. Returns undefined if the points are not armed, so
+ * that callers do not wait.
  */
 export function failPoint(point: FailPoint): Promise<void> | undefined {
   return hook?.(point);
@@ -33,7 +34,10 @@ export function hookFailPoints(armed: Hook | null): void {
   hook = armed;
 }
 
-/** Arms the points: from now on, the process reads this file at each of them. Does nothing without a file name. */
+/**
+ * Arms the points: from now on, the process reads this file at each of them. Does nothing without a file
+ * name.
+ */
 export function armFailPoints(file: string | undefined): void {
   if (file === undefined || file === '') return;
   let last = '';
@@ -74,8 +78,8 @@ async function waitForChange(file: string): Promise<void> {
 }
 
 /**
- * In a container, the kernel ignores a SIGKILL that process 1 sends itself. So this process also writes a file, and then waits
- * until the test kills it.
+ * In a container, the kernel ignores a SIGKILL that process 1 sends itself. So this process also writes a
+ * file, and then waits until the test kills it.
  */
 function die(file: string): never {
   writeFileSync(`${file}.fired`, String(process.pid));

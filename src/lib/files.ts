@@ -12,8 +12,9 @@ export interface FileRights {
 }
 
 /**
- * Replaces a file atomically: readers always find either the old content or the new one, even after a crash. Resolves when the
- * content and the directory entry are on disk. Content that comes in parts is written one part at a time.
+ * Replaces a file atomically: readers always find either the old content or the new one, even after a crash.
+ * Resolves when the content and the directory entry are on disk. Content that comes in parts is written one
+ * part at a time.
  * @param rights by default, only the user of this process can use the file
  */
 export async function writeFileAtomic(
@@ -35,7 +36,8 @@ export async function writeFileAtomic(
 }
 
 /**
- * Returns the path of an entry of a directory. Use it for a name that comes from a record or from another host.
+ * Returns the path of an entry of a directory. Use it for a name that comes from a record or from another
+ * host.
  * @throws `invalid_argument` if the name would lead anywhere else
  */
 export function childOf(directory: string, name: string): string {
@@ -66,8 +68,8 @@ async function writeAndSync(file: string, content: string | Buffer | Iterable<Bu
 }
 
 /**
- * Removes temporary files of a process that died in `writeFileAtomic`. Call it only if no other process writes to this
- * directory, because it would also remove the unfinished files of that process.
+ * Removes temporary files of a process that died in `writeFileAtomic`. Call it only if no other process
+ * writes to this directory, because it would also remove the unfinished files of that process.
  */
 export async function removeUnfinished(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => []);
@@ -76,7 +78,10 @@ export async function removeUnfinished(directory: string): Promise<void> {
   }
 }
 
-/** Removes a file if it exists, but leaves a directory: a container could replace that with a link while it is being emptied. */
+/**
+ * Removes a file if it exists, but leaves a directory: a container could replace that with a link while it is
+ * being emptied.
+ */
 export async function removeUnlessDirectory(file: string): Promise<void> {
   await unlessMissing(unlink(file)).catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code !== 'EISDIR') throw reason;
@@ -112,7 +117,10 @@ export function exists(file: string): Promise<boolean> {
 
 const MISSING = new Set(['ENOENT', 'ENOTDIR']);
 
-/** Returns the result of a call on a file, or null if that file does not exist. Any other error stays an error. */
+/**
+ * Returns the result of a call on a file, or null if that file does not exist. Any other error stays an
+ * error.
+ */
 export async function unlessMissing<T>(call: Promise<T>): Promise<T | null> {
   return call.catch((reason: unknown) => {
     if (MISSING.has((reason as NodeJS.ErrnoException).code ?? '')) return null;

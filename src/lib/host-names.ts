@@ -13,10 +13,10 @@ export type NameOf = (id: string) => string;
 const SHORTEST_SUFFIX = 4;
 
 /**
- * Returns a function that gives the name of a host for messages. That is its host name. If it could also mean another host,
- * the start of its ID follows: `web-56HW`.
- * @param removed hosts that have left the cluster. They do not change the names of the others: a reinstalled host keeps its
- *   name.
+ * Returns a function that gives the name of a host for messages. That is its host name. If it could also mean
+ * another host, the start of its ID follows: `web-56HW`.
+ * @param removed hosts that have left the cluster. They do not change the names of the others: a reinstalled
+ * host keeps its name.
  */
 export function namesOfHosts(hosts: readonly NamedHost[], removed: readonly NamedHost[] = []): NameOf {
   const gone = removed.filter(({ id }) => !hosts.some((host) => host.id === id));

@@ -1,7 +1,7 @@
 /**
- * Accesses paths of the host that config.json does not mount, through the root directory of the process that has
- * started the plugin. This is for the plugin's own set-up, which cannot wait for the engine, and for system calls that
- * the engine does not offer. The content of users' files goes through docker/host-files.ts.
+ * Accesses paths of the host that config.json does not mount, through the root directory of the process that
+ * has started the plugin. This is for the plugin's own set-up, which cannot wait for the engine, and for
+ * system calls that the engine does not offer. The content of users' files goes through docker/host-files.ts.
  */
 import { constants } from 'node:fs';
 import { lstat, open, opendir, readdir, readFile, readlink } from 'node:fs/promises';
@@ -14,20 +14,26 @@ type View = (hostPath: string) => string;
 /** The limit of Linux. */
 const MAX_LINKS = 40;
 
-/** Returns the directory of that process in the host's /proc, as a path in this process; null if the host's /proc is not mounted. */
+/**
+ * Returns the directory of that process in the host's /proc, as a path in this process; null if the host's
+ * /proc is not mounted.
+ */
 export async function findParentProcess(view: View): Promise<string | null> {
   const status = await unlessMissing(readFile(view('/proc/self/status'), 'utf8'));
   return status === null ? null : view(`/proc/${/^PPid:\s*(\d+)/m.exec(status)?.[1] ?? '1'}`);
 }
 
-/** Returns the host's root directory as a path in this process. Absolute links below it need `resolveLinks`. */
+/**
+ * Returns the host's root directory as a path in this process. Absolute links below it need `resolveLinks`.
+ */
 export async function findHostRoot(view: View): Promise<string> {
   const parent = await findParentProcess(view);
   return parent === null ? view('/') : path.join(parent, 'root');
 }
 
 /**
- * Like realpath(3), but below another root directory. It never fails: the path may be missing, and a loop of links is left unresolved.
+ * Like realpath(3), but below another root directory. It never fails: the path may be missing, and a loop of
+ * links is left unresolved.
  */
 export async function resolveLinks(root: string, file: string): Promise<string> {
   let links = 0;

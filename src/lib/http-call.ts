@@ -17,7 +17,8 @@ export function openHttp(
   body?: string | Readable,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    // This listener must stay: without it, a connection error during the answer ends the process. The reader of the answer gets that error too.
+    // This listener must stay: without it, a connection error during the answer ends the process. The reader
+    // of the answer gets that error too.
     const sent = send(options, resolve).on('error', reject);
     if (typeof body === 'object') pipeline(body, sent).catch(reject);
     else sent.end(body);
@@ -27,7 +28,8 @@ export function openHttp(
 /**
  * Sends a request and reads the whole answer.
  * @param send `request` of node:http or node:https
- * @throws AppError `unavailable` if the answer has more than `maxBytes`; otherwise the error of the connection or of the signal
+ * @throws AppError `unavailable` if the answer has more than `maxBytes`; otherwise the error of the
+ * connection or of the signal
  */
 export async function callHttp(
   send: typeof sendRequest,

@@ -13,7 +13,8 @@ export class KeyedMutex {
     const { promise: done, resolve: finish } = Promise.withResolvers<undefined>();
     const tail = before.then(() => done);
     this.#tails.set(key, tail);
-    // Deletes the entry here, not in `finally`: if this caller leaves early, an earlier caller may still hold the key.
+    // Deletes the entry here, not in `finally`: if this caller leaves early, an earlier caller may still hold
+    // the key.
     void tail.then(() => {
       if (this.#tails.get(key) === tail) this.#tails.delete(key);
     });

@@ -24,8 +24,8 @@ const MAX_LINE_CHARS = 2 ** 20;
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z /;
 
 /**
- * Yields the lines of a container's log with their times. It joins long lines again: Docker splits them after 16 KiB, and
- * gives each part a time of its own.
+ * Yields the lines of a container's log with their times. It joins long lines again: Docker splits them after
+ * 16 KiB, and gives each part a time of its own.
  * @throws if the log breaks off
  */
 export async function* readTimedLines(log: Readable): AsyncGenerator<TimedLine> {
@@ -47,8 +47,8 @@ function timed(isError: boolean, line: string): TimedLine {
 }
 
 /**
- * Each frame begins with the number of its stream, three empty bytes, and the length of the rest. The output of a terminal has no
- * frames, and begins with a time.
+ * Each frame begins with the number of its stream, three empty bytes, and the length of the rest. The output
+ * of a terminal has no frames, and begins with a time.
  */
 async function* partsOf(log: Readable): AsyncGenerator<Part> {
   let rest: Buffer = Buffer.alloc(0);

@@ -1,4 +1,7 @@
-/** The mounts of a namespace: reads them, finds the disk that a path is on, and compares that with another namespace. */
+/**
+ * The mounts of a namespace: reads them, finds the disk that a path is on, and compares that with another
+ * namespace.
+ */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -75,7 +78,10 @@ export function contains(outer: string, inner: string): boolean {
   return outer === '/' || `${inner}/`.startsWith(`${outer}/`);
 }
 
-/** Returns the mounts through which the kernel reaches the path. The last one is visible, and hides the others. */
+/**
+ * Returns the mounts through which the kernel reaches the path. The last one is visible, and hides the
+ * others.
+ */
 function mountsAlongPath(mounts: readonly MountEntry[], target: string): MountEntry[] {
   const above = mounts.filter(({ mountpoint }) => contains(mountpoint, target));
   const ids = new Set(above.map(({ id }) => id));
@@ -101,12 +107,18 @@ export function mountAt(mounts: readonly MountEntry[], directory: string): Mount
   return visible?.mountpoint === directory ? visible : undefined;
 }
 
-/** Names the directory that the path has in this mount, in the same way in all namespaces: `8:1 /var/lib/openebs`. */
+/**
+ * Names the directory that the path has in this mount, in the same way in all namespaces: `8:1
+ * /var/lib/openebs`.
+ */
 export function placeIn({ device, root, mountpoint }: MountEntry, target: string): string {
   return `${device} ${path.join(root, path.relative(mountpoint, target))}`;
 }
 
-/** Returns all directories that have this path, as in `placeIn`. The last one is visible, the others are below a mount. */
+/**
+ * Returns all directories that have this path, as in `placeIn`. The last one is visible, the others are below
+ * a mount.
+ */
 export function placesOf(mounts: readonly MountEntry[], target: string): string[] {
   return mountsAlongPath(mounts, target).map((mount) => placeIn(mount, target));
 }

@@ -5,8 +5,9 @@ const LIMIT_MS = 10_000;
 const stuck = new Map<string, number>();
 
 /**
- * Runs a call that never returns if the disk fails, its server is gone, or its file system is frozen. Each such call occupies one
- * of the few threads of this process for ever. So while one waits for too long, further calls to this disk fail at once.
+ * Runs a call that never returns if the disk fails, its server is gone, or its file system is frozen. Each
+ * such call occupies one of the few threads of this process for ever. So while one waits for too long,
+ * further calls to this disk fail at once.
  * @param disk shown in the error
  * @throws `unavailable` if the disk does not answer
  */

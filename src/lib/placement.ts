@@ -1,4 +1,7 @@
-/** Where users want a volume: `-o node=`, `constraint=`, `affinity=` and `strategy=`, and the defaults for these options. */
+/**
+ * Where users want a volume: `-o node=`, `constraint=`, `affinity=` and `strategy=`, and the defaults for
+ * these options.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { AppError } from '../errors.js';
 import { nearest, quote } from './text.js';
@@ -10,8 +13,8 @@ type PlacementOption = (typeof placementOptions)[number];
 const LISTS: readonly PlacementOption[] = ['constraint', 'affinity'];
 
 /**
- * `local`: the host that creates the volume, then the one with most free space. `spread`: most free space first. `binpack`:
- * least first.
+ * `local`: the host that creates the volume, then the one with most free space. `spread`: most free space
+ * first. `binpack`: least first.
  */
 export const strategies = ['local', 'spread', 'binpack', 'random'] as const;
 
@@ -32,8 +35,8 @@ export interface Placement {
 type Texts = Readonly<Record<string, string>>;
 
 /**
- * Rewrites options in the syntax of Docker's classic Swarm, `-o constraint:disk==ssd`, as `constraint=disk==ssd`. Docker has
- * split such an option at its first `=`.
+ * Rewrites options in the syntax of Docker's classic Swarm, `-o constraint:disk==ssd`, as
+ * `constraint=disk==ssd`. Docker has split such an option at its first `=`.
  */
 export function joinConditions(options: Texts): Texts {
   const joined = new Map<string, string>();
@@ -47,10 +50,11 @@ export function joinConditions(options: Texts): Texts {
 
 /**
  * Reads the placement options of a volume or container, and fills in the defaults.
- * @param defaults as read by `parsePlacementDefaults`, the most important first. They apply to options that the volume does
- *   not set. If the volume or one of the defaults sets `node`, all defaults after it are ignored.
- * @returns null if nothing restricts the choice (any host, strategy `local`): then the host that creates the volume stores
- *   it
+ * @param defaults as read by `parsePlacementDefaults`, the most important first. They apply to options that
+ * the volume does not set. If the volume or one of the defaults sets `node`, all defaults after it are
+ * ignored.
+ * @returns null if nothing restricts the choice (any host, strategy `local`): then the host that creates the
+ * volume stores it
  * @throws `invalid_argument` that names the option, the value and what is allowed
  */
 export function parsePlacement(options: Texts, defaults: readonly Texts[]): Placement | null {
@@ -117,8 +121,8 @@ function rejectUnknownKinds(keys: readonly string[]): void {
 }
 
 /**
- * A condition that a user gives for a host: `disk==ssd`, `zone!=b*`, `kernelversion==~6.*`. Docker's classic Swarm had the same
- * syntax, with `constraint:` or `affinity:` in front, which is still accepted.
+ * A condition that a user gives for a host: `disk==ssd`, `zone!=b*`, `kernelversion==~6.*`. Docker's classic
+ * Swarm had the same syntax, with `constraint:` or `affinity:` in front, which is still accepted.
  */
 export interface Condition {
   /** As the user wrote it. */
@@ -165,20 +169,26 @@ function parseCondition(option: string, text: string): Condition {
   );
 }
 
-/** True if a host with these values meets the condition. For `==`, one of the values must match; for `!=`, none may match. */
+/**
+ * True if a host with these values meets the condition. For `==`, one of the values must match; for `!=`,
+ * none may match.
+ */
 export function isMet({ isWanted, pattern }: Condition, values: readonly string[]): boolean {
   return values.some((value) => matchesGlob(pattern, value.slice(0, MAX_CHARS))) === isWanted;
 }
 
 /**
- * True if the whole text matches a pattern in which `*` stands for any text and `?` for any character. Ignores case.
- * A regular expression would take exponential time for some patterns; here the time grows at most with the product of both
- * lengths.
+ * True if the whole text matches a pattern in which `*` stands for any text and `?` for any character.
+ * Ignores case. A regular expression would take exponential time for some patterns; here the time grows at
+ * most with the product of both lengths.
  */
 export function matchesGlob(pattern: string, text: string): boolean {
   const [wanted, found] = [pattern.toLowerCase(), text.toLowerCase()];
   let at = 0;
-  /** `star`: index of the last `*` that was reached in the pattern. `after`: end of the text that this `*` matches so far. */
+  /**
+   * `star`: index of the last `*` that was reached in the pattern. `after`: end of the text that this `*`
+   * matches so far.
+   */
   let star = -1;
   let after = 0;
   for (let index = 0; index < found.length;) {

@@ -1,6 +1,7 @@
 /**
- * Calls a program on a unix socket with the protocol of Docker's plugins: POST, JSON in, JSON out. A faulty program can cause
- * nothing worse than an error: the size of an answer is limited, and the caller's signal ends a call at any point.
+ * Calls a program on a unix socket with the protocol of Docker's plugins: POST, JSON in, JSON out. A faulty
+ * program can cause nothing worse than an error: the size of an answer is limited, and the caller's signal
+ * ends a call at any point.
  */
 import { request } from 'node:http';
 import type { Ctx } from '../context.js';
@@ -37,10 +38,10 @@ export function createPluginClient({ socketPath, implementing }: PluginClientOpt
   };
   return {
     /**
-     * Checks that the program implements the protocol, then returns its answer to this body. Has no deadline besides
-     * `ctx.signal`.
-     * @throws AppError `unavailable`. Its message calls the program `it`, so the caller must put the name in front. If
-     *   `ctx.signal` aborts: the reason of the signal.
+     * Checks that the program implements the protocol, then returns its answer to this body. Has no deadline
+     * besides `ctx.signal`.
+     * @throws AppError `unavailable`. Its message calls the program `it`, so the caller must put the name in
+     * front. If `ctx.signal` aborts: the reason of the signal.
      */
     async call(ctx: Ctx, path: string, body: object): Promise<unknown> {
       const activated = await post(ctx, '/Plugin.Activate', {});

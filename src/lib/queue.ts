@@ -1,4 +1,7 @@
-/** First in, first out. `shift` of an array with 100,000 entries takes a millisecond, because it moves all of them. */
+/**
+ * First in, first out. `shift` of an array with 100,000 entries takes a millisecond, because it moves all of
+ * them.
+ */
 export class Queue<T> {
   #entries: T[] = [];
   #first = 0;

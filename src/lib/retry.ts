@@ -32,7 +32,9 @@ export function createBackoff(options: Backoff & { readonly random?: () => numbe
   };
 }
 
-/** Retries until the operation succeeds or ctx.signal aborts, with growing pauses. Logs each new reason once. */
+/**
+ * Retries until the operation succeeds or ctx.signal aborts, with growing pauses. Logs each new reason once.
+ */
 export async function retryUntilDone<T>(ctx: Ctx, what: string, operation: () => Promise<T>): Promise<T> {
   const backoff = createBackoff({ minMs: 200, maxMs: 5000 });
   let lastReason = '';

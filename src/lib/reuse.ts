@@ -1,4 +1,7 @@
-/** Limits how often `ask` runs: all callers get the same result, or the same error, until `ms` after it has arrived. */
+/**
+ * Limits how often `ask` runs: all callers get the same result, or the same error, until `ms` after it has
+ * arrived.
+ */
 export function reuseFor<T>(ms: number, ask: () => Promise<T>): () => Promise<T> {
   let answer: Promise<T> | undefined;
   let validUntil = 0;

@@ -1,5 +1,6 @@
 /**
- * Generates secrets. Also finds probable secrets by their name or form, to keep them out of places that many people can read.
+ * Generates secrets. Also finds probable secrets by their name or form, to keep them out of places that many
+ * people can read.
  */
 import { randomBytes } from 'node:crypto';
 

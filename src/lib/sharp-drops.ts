@@ -1,19 +1,21 @@
 /**
- * Finds the snapshots or backups that retention must keep because the volume has shrunk sharply after them. Otherwise a schedule
- * replaces the last copy of the data with copies of an emptied volume. Pure functions.
+ * Finds the snapshots or backups that retention must keep because the volume has shrunk sharply after them.
+ * Otherwise a schedule replaces the last copy of the data with copies of an emptied volume. Pure functions.
  *
- * A decline is a sequence of copies in which each is at least a tenth smaller than the one before. It is a sharp drop if it ends at half
- * of its first size, or below.
+ * A decline is a sequence of copies in which each is at least a tenth smaller than the one before. It is a
+ * sharp drop if it ends at half of its first size, or below.
  *
  * INVARIANTS
- * - No other state records a drop. So the small copy that ends a drop is kept too: it still shows the drop after the
- *   volume has been filled with other data.
- * - For snapshots at most two drops count, so those of a volume that is emptied every day do not fill its pool. For backups all count.
+ * - No other state records a drop. So the small copy that ends a drop is kept too: it still shows the drop
+ *   after the volume has been filled with other data.
+ * - For snapshots at most two drops count, so those of a volume that is emptied every day do not fill its
+ *   pool. For backups all count.
  * - To release the copies of a drop, delete its large ones, or pass only its last copy and the newer ones.
  */
 
 /**
- * Returns the bytes of data in a copy. It must exclude what an empty volume also has, such as the metadata of its file system.
+ * Returns the bytes of data in a copy. It must exclude what an empty volume also has, such as the metadata of
+ * its file system.
  */
 export type SizeOf<Copy> = (copy: Copy) => number;
 
@@ -54,8 +56,8 @@ export function sharpDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>):
 }
 
 /**
- * Returns the copies that must not expire: those of `drops`, and those of a decline that reaches the newest copy, because the
- * next copy may turn that into a sharp drop.
+ * Returns the copies that must not expire: those of `drops`, and those of a decline that reaches the newest
+ * copy, because the next copy may turn that into a sharp drop.
  * @param copies only complete ones, the oldest first
  */
 export function copiesKeptForDrops<Copy>(

@@ -6,8 +6,9 @@ export const sizeSyntax =
   'bytes, or a number with K, M, G or T (powers of 1024; Ki, KiB and KB mean the same)';
 
 /**
- * Reads a size like `docker run --memory` and `--shm-size`: K, KB, Ki and KiB are all 1024. Rounds up to a multiple of
- * `multipleBytes`. Returns undefined for anything else. Can return Infinity: callers check the range.
+ * Reads a size like `docker run --memory` and `--shm-size`: K, KB, Ki and KiB are all 1024. Rounds up to a
+ * multiple of `multipleBytes`. Returns undefined for anything else. Can return Infinity: callers check the
+ * range.
  */
 export function parseSize(text: string, multipleBytes = 1): number | undefined {
   const match = pattern.exec(text);
@@ -17,7 +18,10 @@ export function parseSize(text: string, multipleBytes = 1): number | undefined {
   return Math.ceil(bytes / multipleBytes) * multipleBytes;
 }
 
-/** Formats a size for people, for example `10 GiB`. It marks a value that needs more than two decimals: `about 73.42 GiB`. */
+/**
+ * Formats a size for people, for example `10 GiB`. It marks a value that needs more than two decimals: `about
+ * 73.42 GiB`.
+ */
 export function formatSize(bytes: number): string {
   const { text, isExact } = roundSize(bytes);
   return isExact ? text : `about ${text}`;

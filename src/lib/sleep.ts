@@ -9,8 +9,8 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 const EARLY_MS = 2;
 
 /**
- * Waits until the monotonic clock reaches the next multiple of `ms`. So regular checks wake the process together, which
- * costs less than one wake-up for each.
+ * Waits until the monotonic clock reaches the next multiple of `ms`. So regular checks wake the process
+ * together, which costs less than one wake-up for each.
  */
 export function sleepToNextTick(ms: number, signal?: AbortSignal): Promise<void> {
   return sleep(msToNextTick(ms), signal);
@@ -21,9 +21,13 @@ export function msToNextTick(ms: number): number {
   return ms + EARLY_MS - ((performance.now() + EARLY_MS) % ms);
 }
 
-/** Settles like the promise, or rejects with the signal's reason if the signal aborts first. The promise itself continues. */
+/**
+ * Settles like the promise, or rejects with the signal's reason if the signal aborts first. The promise
+ * itself continues.
+ */
 export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  // If the signal has already aborted, nobody awaits the promise. Without this handler, its rejection would end the process.
+  // If the signal has already aborted, nobody awaits the promise. Without this handler, its rejection would
+  // end the process.
   promise.catch(() => undefined);
   const aborted = Promise.withResolvers<never>();
   const abort = () => {
@@ -38,7 +42,9 @@ export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal)
   }
 }
 
-/** Reads the signal again. TypeScript remembers an earlier `signal.aborted === false`, even after an await. */
+/**
+ * Reads the signal again. TypeScript remembers an earlier `signal.aborted === false`, even after an await.
+ */
 export function isAborted(signal: AbortSignal): boolean {
   return signal.aborted;
 }
@@ -56,7 +62,10 @@ export class InterruptiblePause {
     return this.during((paused) => sleep(ms, paused), signal);
   }
 
-  /** Pauses until `wait` resolves, which it must do when its signal aborts. Returns true if a request has ended the pause. */
+  /**
+   * Pauses until `wait` resolves, which it must do when its signal aborts. Returns true if a request has
+   * ended the pause.
+   */
   async during(wait: (paused: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<boolean> {
     await wait(AbortSignal.any([signal, this.#pause.signal]));
     const wasRequested = this.#pause.signal.aborted;

@@ -1,6 +1,9 @@
 import { unlessAborted } from './sleep.js';
 
-/** Runs a limited number of operations at once, first in, first out. A caller whose signal aborts leaves the queue without running. */
+/**
+ * Runs a limited number of operations at once, first in, first out. A caller whose signal aborts leaves the
+ * queue without running.
+ */
 export class Slots {
   #free: number;
   readonly #waiting = new Set<() => void>();

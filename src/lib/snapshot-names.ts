@@ -38,7 +38,10 @@ export function parseSnapshotReference(text: string): SnapshotReference {
   );
 }
 
-/** Returns a name that tells the time in UTC and is not taken, such as `20261226-231500` or `20261226-231500-2`. */
+/**
+ * Returns a name that tells the time in UTC and is not taken, such as `20261226-231500` or
+ * `20261226-231500-2`.
+ */
 export function nameByTime(time: Date, taken: ReadonlySet<string>, prefix = ''): string {
   const stamp = prefix + time.toISOString().slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-');
   let name = stamp;

@@ -13,7 +13,8 @@ export type Sockets = ReadonlyMap<string, (client: Socket) => void>;
 const PACE_MS = 2000;
 
 /**
- * Serves these sockets until the signal aborts. Also replaces those that an earlier process left, or that somebody deleted.
+ * Serves these sockets until the signal aborts. Also replaces those that an earlier process left, or that
+ * somebody deleted.
  * @param wanted may return other sockets each time
  */
 export async function serveSockets(ctx: Ctx, wanted: () => Sockets): Promise<void> {

@@ -1,4 +1,7 @@
-/** Quotes untrusted text for an error message: escapes control and invisible characters, and shortens long text. */
+/**
+ * Quotes untrusted text for an error message: escapes control and invisible characters, and shortens long
+ * text.
+ */
 export function quote(text: string, maxLength = 60): string {
   const characters = Array.from(text);
   const shown = characters.slice(0, maxLength).join('');
@@ -45,8 +48,8 @@ function distance(a: string, b: string): number {
 }
 
 /**
- * The candidate that the user most likely meant: at most two typing errors, one in words of up to 3 letters. Undefined if none
- * is close.
+ * The candidate that the user most likely meant: at most two typing errors, one in words of up to 3 letters.
+ * Undefined if none is close.
  */
 export function nearest(text: string, candidates: readonly string[]): string | undefined {
   if (text.length > 40) return undefined;

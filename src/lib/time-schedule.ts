@@ -1,8 +1,10 @@
 /**
- * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due, and which ones have expired. Pure functions.
+ * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due, and which ones have
+ * expired. Pure functions.
  *
  * INVARIANTS
- * - Copies expire by their number, never by their age. So even after a wrong clock or a long downtime, at most one copy expires for each new one.
+ * - Copies expire by their number, never by their age. So even after a wrong clock or a long downtime, at
+ *   most one copy expires for each new one.
  * - The order of the list decides which copy is newer, not the timestamps.
  */
 
@@ -71,7 +73,8 @@ export function periodNumber(period: Period, time: Date): number {
 }
 
 /**
- * Returns the periods that need a copy now: those whose newest copy is from another hour, day, week or month. A copy from the future also counts, so that the schedule continues after the clock was set back.
+ * Returns the periods that need a copy now: those whose newest copy is from another hour, day, week or month.
+ * A copy from the future also counts, so that the schedule continues after the clock was set back.
  * @param copies the oldest first
  */
 export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[], now: Date): Period[] {
@@ -88,7 +91,8 @@ export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[],
 }
 
 /**
- * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all its copies, so that a user who omits a period by mistake loses nothing.
+ * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all its
+ * copies, so that a user who omits a period by mistake loses nothing.
  * @param copies the oldest first
  */
 export function expiredCopies<Copy extends ScheduledCopy>(

@@ -8,9 +8,10 @@ import { AppError } from '../errors.js';
 const { createServer } = process.getBuiltinModule('node:http');
 
 /**
- * HTTP on a unix socket (mode 0600) that never closes idle connections. Docker's client keeps connections open without limit.
- * If we closed one while the client sends a request, the client would repeat the request with an empty body. A client that
- * closes its sending side counts as disconnected: on a unix socket, both look the same.
+ * HTTP on a unix socket (mode 0600) that never closes idle connections. Docker's client keeps connections
+ * open without limit. If we closed one while the client sends a request, the client would repeat the request
+ * with an empty body. A client that closes its sending side counts as disconnected: on a unix socket, both
+ * look the same.
  */
 export function createUnixServer(handler: RequestListener) {
   let closing = false;
@@ -19,7 +20,8 @@ export function createUnixServer(handler: RequestListener) {
     { requireHostHeader: false, keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 },
     (request, response) => {
       response.once('close', () => {
-        // After the answer, the connection stays open but idle, and `server.close` waits for it. So the server closes it here.
+        // After the answer, the connection stays open but idle, and `server.close` waits for it. So the
+        // server closes it here.
         if (closing) {
           setImmediate(() => {
             server.closeIdleConnections();
@@ -33,8 +35,8 @@ export function createUnixServer(handler: RequestListener) {
 
   return {
     /**
-     * Does nothing if this server already listens there. If somebody deleted the socket, closes all connections and listens
-     * again.
+     * Does nothing if this server already listens there. If somebody deleted the socket, closes all
+     * connections and listens again.
      * @throws AppError `conflict` when another process listens there, or the path is not a socket.
      */
     async listen(socketPath: string) {
@@ -47,7 +49,10 @@ export function createUnixServer(handler: RequestListener) {
         throw AppError.from(reason, 'unavailable', `cannot listen on ${socketPath}`);
       });
     },
-    /** Accepts no new connections. Requests in progress have drainMs to finish, then their connections are closed. */
+    /**
+     * Accepts no new connections. Requests in progress have drainMs to finish, then their connections are
+     * closed.
+     */
     async close(drainMs: number) {
       if (!server.listening) return;
       closing = true;

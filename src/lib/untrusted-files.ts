@@ -1,7 +1,8 @@
 /**
- * Uses files in a directory to which one of the plugin's containers can write. Such a container faces the network. Once it is
- * compromised, each name in its directory can be a link to any file of the host, a pipe that blocks for ever, or a huge file, and can
- * change between two calls. So all checks must use the open file descriptor, not the name.
+ * Uses files in a directory to which one of the plugin's containers can write. Such a container faces the
+ * network. Once it is compromised, each name in its directory can be a link to any file of the host, a pipe
+ * that blocks for ever, or a huge file, and can change between two calls. So all checks must use the open
+ * file descriptor, not the name.
  */
 import { closeSync, constants, openSync } from 'node:fs';
 import { type FileHandle, lstat, open } from 'node:fs/promises';
@@ -11,7 +12,8 @@ import { AppError } from '../errors.js';
 import { unlessMissing } from './files.js';
 
 /**
- * Opens a path without opening the file, which also works for a socket. Node.js lacks this constant; it is the same on x86-64 and ARM64.
+ * Opens a path without opening the file, which also works for a socket. Node.js lacks this constant; it is
+ * the same on x86-64 and ARM64.
  */
 const O_PATH = 0o10000000;
 /** What open(2) reports for a link, for a directory, and for a socket or a pipe without a reader. */
@@ -41,7 +43,10 @@ async function openWithSize(file: string, flags: number): Promise<{ handle: File
   }
 }
 
-/** Names only the end of the path, because the plugin sees the files of the host under another one than users do. */
+/**
+ * Names only the end of the path, because the plugin sees the files of the host under another one than users
+ * do.
+ */
 function notAFile(file: string): AppError {
   const name = path.join(path.basename(path.dirname(file)), path.basename(file));
   return new AppError('conflict', `${name} below /var/lib/openebs is not a regular file: delete it`);
@@ -60,7 +65,8 @@ export async function readUntrusted(file: string, maxBytes: number): Promise<Buf
 }
 
 /**
- * True if a directory entry of any type has this name. Unlike `exists`, it does not follow a link, which could lead to a hung disk.
+ * True if a directory entry of any type has this name. Unlike `exists`, it does not follow a link, which
+ * could lead to a hung disk.
  */
 export function hasEntry(file: string): Promise<boolean> {
   return lstat(file).then(
@@ -69,7 +75,9 @@ export function hasEntry(file: string): Promise<boolean> {
   );
 }
 
-/** Returns a path under which a child process finds exactly this open file, whatever has happened to its name. */
+/**
+ * Returns a path under which a child process finds exactly this open file, whatever has happened to its name.
+ */
 export function pathOfOpenFile({ fd }: FileHandle): string {
   return `/proc/${String(process.pid)}/fd/${String(fd)}`;
 }

@@ -1,9 +1,14 @@
 /**
  * Limits what unauthenticated callers cost a server of this process. docs/security.md has these numbers.
  *
- * A new connection (a guest) waits until it has sent its first bytes (the greeting) and is admitted. The server then reads at most a few kilobytes from it, for a few seconds. So the rate of admissions limits processor time, and the size of the room limits memory.
+ * A new connection (a guest) waits until it has sent its first bytes (the greeting) and is admitted. The
+ * server then reads at most a few kilobytes from it, for a few seconds. So the rate of admissions limits
+ * processor time, and the size of the room limits memory.
  *
- * A host and its containers have the same address. So a caller with credentials proves that in its greeting, and does not wait. The others are admitted round-robin by address, and within one address by the length of the greeting. bounded-listener.ts limits the rate of new connections. plugin/roles/waiting-room.h does the same for etcd and the targets.
+ * A host and its containers have the same address. So a caller with credentials proves that in its greeting,
+ * and does not wait. The others are admitted round-robin by address, and within one address by the length of
+ * the greeting. bounded-listener.ts limits the rate of new connections. plugin/roles/waiting-room.h does the
+ * same for etcd and the targets.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { RequestListener } from 'node:http';
@@ -41,7 +46,10 @@ interface Place {
   readonly lot: number;
 }
 
-/** The order of admissions. A caller can choose its kind and when it connects, but cannot undo an earlier admission. */
+/**
+ * The order of admissions. A caller can choose its kind and when it connects, but cannot undo an earlier
+ * admission.
+ */
 class AdmissionOrder {
   /** Address or kind -> number of its last admission. The oldest is first. */
   readonly #lastAdmissions = new Map<string, number>();
@@ -71,7 +79,10 @@ class AdmissionOrder {
   }
 }
 
-/** Takes over the new connections of the server. Its listeners for `connection` get them when they are admitted. */
+/**
+ * Takes over the new connections of the server. Its listeners for `connection` get them when they are
+ * admitted.
+ */
 export class WaitingRoom {
   readonly #options: WaitingRoomOptions;
   readonly #serve: (connection: Duplex) => void;
@@ -96,7 +107,8 @@ export class WaitingRoom {
   }
 
   /**
-   * Removes the limits of the current connection, and does not count its admission. Call it in an event handler of a connection that has authenticated.
+   * Removes the limits of the current connection, and does not count its admission. Call it in an event
+   * handler of a connection that has authenticated.
    */
   trustCurrent(): void {
     const guest = this.#current.getStore();
@@ -253,7 +265,10 @@ class Guest {
   }
 }
 
-/** Answers the first request of each connection, and then closes it. One packet can contain hundreds of requests. */
+/**
+ * Answers the first request of each connection, and then closes it. One packet can contain hundreds of
+ * requests.
+ */
 export function answerOnce(answer: RequestListener): RequestListener {
   const answered = new WeakSet<Duplex>();
   return (request, response) => {

@@ -1,5 +1,6 @@
 /**
- * A work queue as in Kubernetes' controllers. It holds only keys. A run reads the current state to find out what its key needs, so one run serves all earlier requests for that key.
+ * A work queue as in Kubernetes' controllers. It holds only keys. A run reads the current state to find out
+ * what its key needs, so one run serves all earlier requests for that key.
  *
  * INVARIANTS
  * - A key has at most one run at a time. If it is added during its run, it runs again afterwards.
@@ -28,7 +29,8 @@ export interface WorkQueueOptions {
   /** `add` waits this long, so that one run serves a burst of events. */
   readonly debounceMs?: number;
   /**
-   * Set it if the owner polls for work, and adds each key unless the queue `has` it. The queue then sets no timer for a delayed key, so every run follows a decision of the owner.
+   * Set it if the owner polls for work, and adds each key unless the queue `has` it. The queue then sets no
+   * timer for a delayed key, so every run follows a decision of the owner.
    */
   readonly isPolled?: boolean;
 }

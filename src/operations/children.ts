@@ -87,7 +87,10 @@ export async function awaitParent(
   throw new AppError('conflict', text);
 }
 
-/** Waits like `Operations.awaitStep`. It cancels an operation whose host was removed, because that one never ends. */
+/**
+ * Waits like `Operations.awaitStep`. It cancels an operation whose host was removed, because that one never
+ * ends.
+ */
 export function follow(
   ctx: Ctx,
   { node, operations, records }: FollowingDeps,
@@ -101,7 +104,10 @@ export function follow(
   });
 }
 
-/** Says why a running operation does not advance, for the progress of one that waits for it. Undefined if it does. */
+/**
+ * Says why a running operation does not advance, for the progress of one that waits for it. Undefined if it
+ * does.
+ */
 export function describeStall({ kind, subject, error, progress }: OperationRecord): string | undefined {
   return error === '' || progress !== null ? undefined : `waiting for the ${kind} of ${subject} (${error})`;
 }

@@ -21,8 +21,8 @@ export interface LostHostsDeps extends Pick<
 }
 
 /**
- * Makes this host the controller where it is the next candidate, and ends the operations that a lost host has left. Answers from memory if
- * there is nothing to do. Call it regularly.
+ * Makes this host the controller where it is the next candidate, and ends the operations that a lost host has
+ * left. Answers from memory if there is nothing to do. Call it regularly.
  * @returns the names of the volumes that this host controls now
  */
 export async function takeOverFromLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<string[]> {

@@ -1,6 +1,7 @@
 /**
- * The contract of long work on volumes. An operation is a record in shared state and a list of steps; runner.ts runs one step at a
- * time, continues after a crash, and cancels. To add a kind of operation, see README.md in this folder.
+ * The contract of long work on volumes. An operation is a record in shared state and a list of steps;
+ * runner.ts runs one step at a time, continues after a crash, and cancels. To add a kind of operation, see
+ * README.md in this folder.
  */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
@@ -17,7 +18,10 @@ export interface KindShapes<Parameters = unknown, Checkpoint = unknown> {
   readonly name: string;
   /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
   readonly parameters: z.ZodType<Parameters>;
-  /** Checks what the steps save. It is an object that starts empty, so each field is optional or has a default. */
+  /**
+   * Checks what the steps save. It is an object that starts empty, so each field is optional or has a
+   * default.
+   */
   readonly checkpoint?: z.ZodType<Checkpoint>;
 }
 
@@ -27,8 +31,9 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
   Checkpoint
 > {
   /**
-   * Any host may ask for it. That is safe only if its parameters and its checkpoint name nothing but objects of the cluster, such as
-   * volumes: no path, image, command or container of its host. Without this, only the host that has begun it runs it (local-requests.ts).
+   * Any host may ask for it. That is safe only if its parameters and its checkpoint name nothing but objects
+   * of the cluster, such as volumes: no path, image, command or container of its host. Without this, only the
+   * host that has begun it runs it (local-requests.ts).
    */
   readonly isForAnyHost?: boolean;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
@@ -50,11 +55,16 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
    * cancels the children, and waits for their end.
    */
   undo?(ctx: Ctx, operation: RunningOperation<Parameters, Checkpoint>): Promise<void>;
-  /** Which errors of `undo` are retried, without a limit. After any other, the operation ends with a remark. */
+  /**
+   * Which errors of `undo` are retried, without a limit. After any other, the operation ends with a remark.
+   */
   readonly undoRetry?: Pick<Retry<Parameters, Checkpoint>, 'on'>;
 }
 
-/** Says when the runner repeats a step that has failed. By default: after each temporary error, without a limit. */
+/**
+ * Says when the runner repeats a step that has failed. By default: after each temporary error, without a
+ * limit.
+ */
 export interface Retry<Parameters = unknown, Checkpoint = unknown> {
   /** Replaces `isTemporary`. Any other error fails the operation. */
   on?(error: AppError, operation: RunningOperation<Parameters, Checkpoint>): boolean | Promise<boolean>;
@@ -79,16 +89,21 @@ export const RETRY_NEVER: Pick<Retry, 'on'> = { on: () => false };
 
 /** One step of an operation. The runner repeats it after a crash. */
 export interface OperationStep<Parameters, Checkpoint = unknown> {
-  /** Tells users what happens, such as `growing the file system`. It also identifies the step after a restart. */
+  /**
+   * Tells users what happens, such as `growing the file system`. It also identifies the step after a restart.
+   */
   readonly name: string;
   /** From this step on, the operation cannot be canceled. */
   readonly isPointOfNoReturn?: boolean;
-  /** Returns the node that continues the operation from this step on, also its `undo`. Without it, the host stays the same. */
+  /**
+   * Returns the node that continues the operation from this step on, also its `undo`. Without it, the host
+   * stays the same.
+   */
   runsOn?(operation: RunningOperation<Parameters, Checkpoint>): string;
   readonly retry?: Retry<Parameters, Checkpoint>;
   /**
-   * Does the work. After a crash it runs again, so it must find out what is left to do. It must end soon after `ctx.signal` has
-   * aborted.
+   * Does the work. After a crash it runs again, so it must find out what is left to do. It must end soon
+   * after `ctx.signal` has aborted.
    */
   run(ctx: Ctx, operation: RunningOperation<Parameters, Checkpoint>): Promise<void>;
 }
@@ -111,13 +126,15 @@ export interface RunningOperation<Parameters, Checkpoint = unknown> {
    * @throws `conflict` if the parent ends before
    */
   awaitParent(ctx: Ctx): Promise<void>;
-  /** Returns any other operation when it has ended. Cancels one whose host was removed, which would never end. */
+  /**
+   * Returns any other operation when it has ended. Cancels one whose host was removed, which would never end.
+   */
   awaitOther(ctx: Ctx, id: string, onChange?: OnChange): Promise<OperationRecord>;
   /** True if the `attempts` of the current step allow no further one. */
   isLastAttempt(): boolean;
   /**
-   * Changes how the operation holds its volumes, until the next call or its end. With `mounted`, resolves when they are mounted on
-   * this host. To get from `mounted` to `exclusive`, hold `none` in between.
+   * Changes how the operation holds its volumes, until the next call or its end. With `mounted`, resolves
+   * when they are mounted on this host. To get from `mounted` to `exclusive`, hold `none` in between.
    * @throws `in_use` if another host has a volume attached, or with `exclusive` any host
    */
   hold(ctx: Ctx, hold: Reservation['hold']): Promise<void>;

@@ -1,4 +1,7 @@
-/** Begins, lists and cancels operations, from any host. It only records them: runner.ts of their host does the work. */
+/**
+ * Begins, lists and cancels operations, from any host. It only records them: runner.ts of their host does the
+ * work.
+ */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -43,7 +46,10 @@ const RECHECK_MS = 5000;
 /** Reads and changes the records of operations in shared state. */
 export class Operations {
   readonly #deps: OperationsDeps;
-  /** The record that this process has read or written last. A change tries it first, and its transaction finds out if it is outdated. */
+  /**
+   * The record that this process has read or written last. A change tries it first, and its transaction finds
+   * out if it is outdated.
+   */
   #last: Entry | null = null;
   readonly #expiry: ResultExpiry;
 
@@ -54,8 +60,8 @@ export class Operations {
 
   /**
    * Records a new operation, and returns before it has run.
-   * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it and this kind
-   * does not queue; `conflict` if its parent has failed or was canceled
+   * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation
+   * has it and this kind does not queue; `conflict` if its parent has failed or was canceled
    */
   async begin<Parameters>(
     ctx: Ctx,
@@ -101,8 +107,8 @@ export class Operations {
   }
 
   /**
-   * Returns the results in the order of their end, and then the unfinished operations in the order of their start.
-   * It reads all results, so prefer `running`.
+   * Returns the results in the order of their end, and then the unfinished operations in the order of their
+   * start. It reads all results, so prefer `running`.
    * @param maxResults leaves the older ones out
    */
   async list(ctx: Ctx, maxResults = Infinity): Promise<OperationRecord[]> {
@@ -165,7 +171,8 @@ export class Operations {
   }
 
   /**
-   * Asks the host of the operation to stop it and to clean up. If that host was removed from the cluster, ends the operation at once.
+   * Asks the host of the operation to stop it and to clean up. If that host was removed from the cluster,
+   * ends the operation at once.
    * @throws `not_found`; `conflict` if it has ended, or has passed its point of no return
    */
   async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
@@ -186,13 +193,19 @@ export class Operations {
       await this.cancel(ctx, child.id).catch(unlessOver);
   }
 
-  /** Ends the operations of a lost host that has just been removed from the cluster. Nobody else would end them. */
+  /**
+   * Ends the operations of a lost host that has just been removed from the cluster. Nobody else would end
+   * them.
+   */
   async endAllOf(ctx: Ctx, node: string): Promise<void> {
     for (const operation of await this.#unfinished(ctx))
       if (operation.node === node) await this.#endWithoutHost(ctx, operation);
   }
 
-  /** Cancels an operation without its host, which is lost. `ending` stays set until that host has returned, and has cleaned up. */
+  /**
+   * Cancels an operation without its host, which is lost. `ending` stays set until that host has returned,
+   * and has cleaned up.
+   */
   async abandon(ctx: Ctx, { id, volumes }: OperationRecord): Promise<void> {
     for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
     const endedAt = new Date().toISOString();

@@ -1,7 +1,7 @@
 /**
- * The operation behind `docker openebs volume resize`. It runs on the host that stores the volume, or for a shared pool on the host that
- * asks. Convergence does the work (volumes/records/growth.ts): the operation asks for the size, mounts a volume that nobody uses,
- * and reports the result.
+ * The operation behind `docker openebs volume resize`. It runs on the host that stores the volume, or for a
+ * shared pool on the host that asks. Convergence does the work (volumes/records/growth.ts): the operation
+ * asks for the size, mounts a volume that nobody uses, and reports the result.
  */
 import { z } from 'zod';
 import { sizeLimits } from '../config/values.js';
@@ -30,7 +30,10 @@ interface ResizeParameters {
 type Resize = RunningOperation<ResizeParameters>;
 
 const POLL_MS = 100;
-/** A resize cannot be canceled, so it must not keep its volume reserved for ever. The growth goes on without it. */
+/**
+ * A resize cannot be canceled, so it must not keep its volume reserved for ever. The growth goes on without
+ * it.
+ */
 const GROWTH_TIMEOUT_MS = 120_000;
 
 export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
@@ -152,7 +155,10 @@ async function extendFileSystem(ctx: Ctx, deps: ResizeDeps, resize: Resize): Pro
   await resize.remark(ctx, text);
 }
 
-/** Returns the record of the volume as soon as it fulfills the condition, or as it is after `GROWTH_TIMEOUT_MS`. Reads from memory. */
+/**
+ * Returns the record of the volume as soon as it fulfills the condition, or as it is after
+ * `GROWTH_TIMEOUT_MS`. Reads from memory.
+ */
 async function waitFor(
   { signal }: Ctx,
   deps: ResizeDeps,

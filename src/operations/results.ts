@@ -13,7 +13,10 @@ import type { State } from '../cluster/state/state.js';
 import { maxOperations } from '../cluster/state/transaction.js';
 
 const KEEP_MS = 24 * 3_600_000;
-/** Bounds etcd on a very busy cluster: beyond this number, the oldest results expire early. Children do not count. */
+/**
+ * Bounds etcd on a very busy cluster: beyond this number, the oldest results expire early. Children do not
+ * count.
+ */
 const MAX_RESULTS = 1000;
 const SWEEP_MS = 10 * 60_000;
 

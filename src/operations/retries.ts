@@ -43,7 +43,10 @@ export class Attempts {
     throw new AppError('conflict', text);
   }
 
-  /** An attempt that gets further than all before it resets `forMs`, so a long copy survives an unreliable network. */
+  /**
+   * An attempt that gets further than all before it resets `forMs`, so a long copy survives an unreliable
+   * network.
+   */
   noteProgress(doneBytes: number): void {
     if (doneBytes > this.#doneBytes) [this.#doneBytes, this.#failingSinceMs] = [doneBytes, null];
   }

@@ -1,4 +1,7 @@
-/** The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records that. */
+/**
+ * The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records
+ * that.
+ */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
 import type { ExchangedSnapshot, Progress, Snapshot } from '../dataplane/pools/snapshots.js';
@@ -47,7 +50,10 @@ export type ReplicaRollback = z.infer<typeof replicaRollbackShape>;
 
 const resultShape = z.literal('exchanged').nullable();
 
-/** The answer of each route below. `exchanged`: the snapshot has become the data of the volume, and no longer exists. */
+/**
+ * The answer of each route below. `exchanged`: the snapshot has become the data of the volume, and no longer
+ * exists.
+ */
 export type ReplicaResult = z.infer<typeof resultShape>;
 
 function route(name: string, action: string): RequestRoute<ReplicaRollback, ReplicaResult> {
@@ -172,8 +178,8 @@ export class RollbackReplicas {
 
   /**
    * Replaces the data of a volume that the operation holds exclusively.
-   * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After other errors the data is as
-   * it was
+   * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After
+   * other errors the data is as it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
     const { events, pools, snapshotChanges, work } = this.#deps;
@@ -205,7 +211,10 @@ export class RollbackReplicas {
     return result;
   }
 
-  /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. Does nothing in a pool that forbids that. */
+  /**
+   * Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its
+   * space. Does nothing in a pool that forbids that.
+   */
   async wipe(ctx: Ctx, rollback: ReplicaRollback): Promise<void> {
     const { pools, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);

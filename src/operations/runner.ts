@@ -3,16 +3,22 @@
  *
  * INVARIANTS
  * - The record names a step before that step runs, so a new process continues with it.
- * - Only the host that the record names runs a step. The transaction that enters a step can name another host.
- * - Unless its kind `isForAnyHost`, neither a step nor the `undo` runs without the request that this host has saved.
- * - An operation reserves its volumes before its first step, unless it `reservesItself`. It frees them before its record says that it
- *   has ended.
- * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
- * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
- * - An operation that fails or is canceled first cancels its children. Its `undo` runs after their end, unless it
- *   `awaitsChildrenItself`.
- * - No operation ends before the containers that it has suspended run again, or its result says why they do not.
- * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
+ * - Only the host that the record names runs a step. The transaction that enters a step can name another
+ *   host.
+ * - Unless its kind `isForAnyHost`, neither a step nor the `undo` runs without the request that this host has
+ *   saved.
+ * - An operation reserves its volumes before its first step, unless it `reservesItself`. It frees them before
+ *   its record says that it has ended.
+ * - Its record says how it ends before it frees them. So no step runs again when others may already use the
+ *   volumes.
+ * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of
+ *   no return.
+ * - An operation that fails or is canceled first cancels its children. Its `undo` runs after their end,
+ *   unless it `awaitsChildrenItself`.
+ * - No operation ends before the containers that it has suspended run again, or its result says why they do
+ *   not.
+ * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation
+ *   runs.
  */
 import type { Ctx } from '../context.js';
 import { hasCode, AppError, isTemporary } from '../errors.js';
@@ -64,7 +70,10 @@ const PROGRESS_MS = 1000;
 const QUEUE_POLL = { minMs: 25, maxMs: 1000 };
 const RETRY = { minMs: 500, maxMs: 30_000 };
 
-/** Runs what the records ask of this host, until `ctx.signal` aborts. An operation that is interrupted then stays `running`. */
+/**
+ * Runs what the records ask of this host, until `ctx.signal` aborts. An operation that is interrupted then
+ * stays `running`.
+ */
 export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   const runs = new Map<string, Run>();
   const watch = deps.state.watch(keys.operations, (event) => {
@@ -166,7 +175,10 @@ class Run {
     }
   }
 
-  /** For an operation whose record somebody has deleted, or has replaced with older records. Returns false if that fails. */
+  /**
+   * For an operation whose record somebody has deleted, or has replaced with older records. Returns false if
+   * that fails.
+   */
   #endWithoutRecord(ctx: Ctx): Promise<boolean> {
     const { localRequests, operations } = this.#deps;
     const { id } = this.#begun;
@@ -186,7 +198,10 @@ class Run {
     }
   }
 
-  /** Returns the record when the operation has ended, or is on another host. Rejects if it has to be called again. */
+  /**
+   * Returns the record when the operation has ended, or is on another host. Rejects if it has to be called
+   * again.
+   */
   async #continue(ctx: Ctx): Promise<OperationRecord> {
     const { node, operations } = this.#deps;
     let operation = await operations.get(ctx, this.#begun.id);
@@ -214,7 +229,10 @@ class Run {
     return ended;
   }
 
-  /** Runs the remaining steps. Returns the record after the last one of this host, or after a failure or a cancellation. */
+  /**
+   * Runs the remaining steps. Returns the record after the last one of this host, or after a failure or a
+   * cancellation.
+   */
   async #advance(life: Ctx, operation: OperationRecord): Promise<OperationRecord> {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     let decision: RetryDecision | null = null;

@@ -23,14 +23,14 @@ const ignoredActions = new Set([
   'save',
 ]);
 /**
- * These actions can move a tag from one image to another. The engine sends no event for the image that loses the tag, so all
- * images are listed again.
+ * These actions can move a tag from one image to another. The engine sends no event for the image that loses
+ * the tag, so all images are listed again.
  */
 const taggingActions = new Set(['tag', 'load', 'import', 'pull', 'create']);
 
 /**
- * The objects that an event may have changed: the one that it names, and the container that it involves, because a
- * container's inspection includes its networks and volumes.
+ * The objects that an event may have changed: the one that it names, and the container that it involves,
+ * because a container's inspection includes its networks and volumes.
  */
 export function affectedBy(event: DockerEvent): Affected[] {
   const kind = objectKinds.find((known) => known === event.type);
@@ -46,13 +46,18 @@ export function affectedBy(event: DockerEvent): Affected[] {
 }
 
 /**
- * Marks a removed volume as gone, so that it is not inspected. A local volume can have hidden a plugin volume of the same name, as in an import. After an inspection, the engine would never accept the labels of that plugin volume.
+ * Marks a removed volume as gone, so that it is not inspected. A local volume can have hidden a plugin volume
+ * of the same name, as in an import. After an inspection, the engine would never accept the labels of that
+ * plugin volume.
  */
 function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
   return type === 'volume' && action === 'destroy' ? { isGone: true } : {};
 }
 
-/** True if the inspection can be delayed. These events happen while a container waits for its volumes, and an inspection would slow that down. */
+/**
+ * True if the inspection can be delayed. These events happen while a container waits for its volumes, and an
+ * inspection would slow that down.
+ */
 export function canWait(event: DockerEvent, { kind }: Affected): boolean {
   if (event.type === 'volume') return kind === 'volume' && event.action === 'mount';
   // The event for the start of the container follows.

@@ -1,5 +1,6 @@
 /**
- * The metrics about the whole cluster. Each host reports them, so that alerts still fire when one host is down.
+ * The metrics about the whole cluster. Each host reports them, so that alerts still fire when one host is
+ * down.
  */
 import type { MemberReport } from '../cluster/members/formation-view.js';
 import type { CephHealth } from '../dataplane/pools/ceph/client/health.js';

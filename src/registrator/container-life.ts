@@ -1,8 +1,8 @@
 /**
  * Derives the state of a container from events, where an inspection would be too late or would not show it.
  *
- * The engine does not answer an inspection while it stops or removes the container, or waits for its volume. And no inspection
- * shows that a container is being stopped.
+ * The engine does not answer an inspection while it stops or removes the container, or waits for its volume.
+ * And no inspection shows that a container is being stopped.
  */
 import { constants } from 'node:os';
 import { z } from 'zod';
@@ -17,7 +17,8 @@ const withState = (inspected: Inspected, change: object): Inspected => ({
 });
 
 /**
- * How each action changes the inspection. Lists only the actions that take a container out of service, because those are urgent.
+ * How each action changes the inspection. Lists only the actions that take a container out of service,
+ * because those are urgent.
  */
 const changes = new Map<string, (inspected: Inspected) => Inspected | null>([
   ['destroy', () => null],
@@ -75,7 +76,8 @@ export const signalsNote = z.record(z.string(), z.record(z.string(), z.number())
 type Signals = z.infer<typeof signalsNote>;
 
 /**
- * Tracks the containers that are being stopped, from their stop signal until they exit. There is no time limit, because no inspection shows the timeout of `docker stop -t`.
+ * Tracks the containers that are being stopped, from their stop signal until they exit. There is no time
+ * limit, because no inspection shows the timeout of `docker stop -t`.
  *
  * The engine remembers only its last 256 events, so the signals are also in a file for the next process.
  */

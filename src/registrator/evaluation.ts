@@ -1,11 +1,12 @@
 /**
- * Calls the policies: each changed object goes to each policy that has a function for its kind. So the cost of an event depends
- * on the number of policies, not on the number of objects.
+ * Calls the policies: each changed object goes to each policy that has a function for its kind. So the cost
+ * of an event depends on the number of policies, not on the number of objects.
  *
- * INVARIANT: a failing policy affects no other policy. Its earlier keys for the object stay until it returns new ones or the
- * object is removed. Exception: the keys of a stopped container are removed if the policy fails permanently or is skipped. The
- * status of the policy shows the error. A policy that is too slow again and again is skipped until it is changed. An error that
- * may be temporary is also thrown at the end, so that the caller retries.
+ * INVARIANT: a failing policy affects no other policy. Its earlier keys for the object stay until it returns
+ * new ones or the object is removed. Exception: the keys of a stopped container are removed if the policy
+ * fails permanently or is skipped. The status of the policy shows the error. A policy that is too slow again
+ * and again is skipped until it is changed. An error that may be temporary is also thrown at the end, so that
+ * the caller retries.
  */
 import { type Inspected, objectKeyOf, type ObjectKind, type ObjectName } from '../docker/objects.js';
 import { AppError, hasCode } from '../errors.js';
@@ -41,8 +42,8 @@ export interface PolicyCall {
 const TEMPORARY = ['unavailable', 'deadline_exceeded', 'no_space'] as const;
 const NO_KEYS: ReadonlyMap<string, string> = new Map();
 /**
- * After this number of slow calls for one object, the policy is skipped for this object only: one container must not stop a
- * policy for all objects.
+ * After this number of slow calls for one object, the policy is skipped for this object only: one container
+ * must not stop a policy for all objects.
  */
 const SLOW_LIMIT = 5;
 /** Each successful call lowers the count of slow calls by this much. */
@@ -60,7 +61,9 @@ interface PolicyState {
   readonly slowCalls: Map<string, number>;
   /** Objects whose current keys are unknown, because the policy failed or was skipped. */
   readonly unknown: Set<string>;
-  /** True after a successful call. Until then, slow calls for several objects stop the policy for all objects. */
+  /**
+   * True after a successful call. Until then, slow calls for several objects stop the policy for all objects.
+   */
   wasInTime: boolean;
 }
 
@@ -103,7 +106,10 @@ export class Evaluation {
     return objectKeyOf({ kind, id: this.#running.get(id) ?? id });
   }
 
-  /** True if the current keys for this object are unknown. Then earlier keys stay, also those of an earlier process. */
+  /**
+   * True if the current keys for this object are unknown. Then earlier keys stay, also those of an earlier
+   * process.
+   */
   isUnknown(policy: string, kind: ObjectKind, id: string): boolean {
     return this.#policies.get(policy)?.unknown.has(objectKeyOf({ kind, id })) === true;
   }
@@ -116,7 +122,10 @@ export class Evaluation {
     return [...this.#running.values()].includes(container);
   }
 
-  /** Adds a policy, or replaces the one with the same name. The caller must then call `onChange` for all objects again. */
+  /**
+   * Adds a policy, or replaces the one with the same name. The caller must then call `onChange` for all
+   * objects again.
+   */
   add(policy: Policy): void {
     const unknown = this.#policies.get(policy.name)?.unknown ?? new Set();
     const history = { problems: new Map(), remarks: new Map(), slowCalls: new Map() };
@@ -174,7 +183,8 @@ export class Evaluation {
       state.wasInTime = true;
       const key = objectKeyOf(subject);
       problems.delete(key);
-      // Lowers the count instead of resetting it: if a container restarts all the time, slow and fast calls alternate.
+      // Lowers the count instead of resetting it: if a container restarts all the time, slow and fast calls
+      // alternate.
       const slow = (slowCalls.get(key) ?? 0) - SLOW_COUNT_DECAY;
       if (slow > 0) slowCalls.set(key, slow);
       else slowCalls.delete(key);
@@ -183,8 +193,8 @@ export class Evaluation {
       failed = true;
       this.#recordFailure(state, subject, reason);
       if (hasCode(reason, ...TEMPORARY)) throw reason;
-      // Clients must not send requests to a stopped container. Many policies fail for such a container, because it has no
-      // address.
+      // Clients must not send requests to a stopped container. Many policies fail for such a container,
+      // because it has no address.
       if (subject.container?.running === false) this.#setKeys(state, subject, NO_KEYS);
     } finally {
       const tookMs = performance.now() - startMs;
@@ -266,9 +276,9 @@ class CollectedRemarks implements Remarks {
 }
 
 /**
- * True if the keys of the policy for this object must be removed without calling the policy. Either the policy has no function
- * for this kind of object, but its previous version may have had one. Or the policy is skipped for a container that is stopped:
- * clients must not send requests to a stopped container.
+ * True if the keys of the policy for this object must be removed without calling the policy. Either the
+ * policy has no function for this kind of object, but its previous version may have had one. Or the policy is
+ * skipped for a container that is stopped: clients must not send requests to a stopped container.
  */
 function mustClear(state: PolicyState, { kind, container }: Subject, key: string): boolean {
   return !state.policy.kinds.has(kind) || (container?.running === false && isSkipped(state, key));

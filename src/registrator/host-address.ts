@@ -6,8 +6,8 @@ import { runRecurring } from '../lib/recurring.js';
 
 const CHECK_EVERY_MS = 5000;
 /**
- * When the host has been without its address for this long, its services move to another address. Shorter network failures
- * change nothing.
+ * When the host has been without its address for this long, its services move to another address. Shorter
+ * network failures change nothing.
  */
 const MOVE_AFTER_MS = 60_000;
 
@@ -31,8 +31,8 @@ export class AddressWatch {
   }
 
   /**
-   * Returns the new address, or null if the address stays. A host without any network keeps its address, so that its services
-   * work as soon as the network is back.
+   * Returns the new address, or null if the address stays. A host without any network keeps its address, so
+   * that its services work as soon as the network is back.
    */
   update(interfaces: Interfaces, nowMs: number): string | null {
     const all = reachableAddresses(interfaces);
@@ -47,13 +47,17 @@ export class AddressWatch {
   }
 
   #shouldMove(first: HostAddress, now: HostAddress | undefined, nowMs: number): boolean {
-    // Another address on the same interface is no reason to move: it may be a virtual IP that moves between hosts.
+    // Another address on the same interface is no reason to move: it may be a virtual IP that moves between
+    // hosts.
     if (now) return first.name !== now.name || first.family !== now.family;
     return this.#current === '' || nowMs - (this.#lostAtMs ?? nowMs) >= MOVE_AFTER_MS;
   }
 }
 
-/** Reports each change of the address until ctx.signal aborts. A host may get its address late, or get another one. */
+/**
+ * Reports each change of the address until ctx.signal aborts. A host may get its address late, or get another
+ * one.
+ */
 export async function followHostAddress(
   ctx: Ctx,
   first: string,

@@ -1,10 +1,11 @@
 /**
- * The records of the journals: what is saved of an event, and how to read the events of all hosts for a range of time.
+ * The records of the journals: what is saved of an event, and how to read the events of all hosts for a range
+ * of time.
  *
- * Shared state can list keys only by prefix, and a journal may have megabytes. The keys begin with the time in decimal digits,
- * so some tens of prefixes cover any range. They are read from the newest to the oldest until there are enough events. The
- * newest prefixes cover little time, so a small limit reads little. Memory holds the records of one prefix and one host at a
- * time, and the result.
+ * Shared state can list keys only by prefix, and a journal may have megabytes. The keys begin with the time
+ * in decimal digits, so some tens of prefixes cover any range. They are read from the newest to the oldest
+ * until there are enough events. The newest prefixes cover little time, so a small limit reads little. Memory
+ * holds the records of one prefix and one host at a time, and the result.
  */
 import { createHash } from 'node:crypto';
 import { type Ctx, withDeadline } from '../context.js';
@@ -22,32 +23,37 @@ import { keys } from '../cluster/state/keys.js';
 import { type EventRecord, records } from '../cluster/state/records.js';
 import type { Entry, State } from '../cluster/state/state.js';
 
-/** A record further in the future than this comes from a wrong clock. Smaller differences between hosts are normal. */
+/**
+ * A record further in the future than this comes from a wrong clock. Smaller differences between hosts are
+ * normal.
+ */
 export const CLOCK_TOLERANCE_NANO = 3_600_000_000_000n;
 /** Digits of the time in a key: nanoseconds since 1970. */
 const TIME_DIGITS = 20;
 
-// Maximum sizes in bytes after JSON encoding. Labels can be very long, and the journal needs only their beginning.
+// Maximum sizes in bytes after JSON encoding. Labels can be very long, and the journal needs only their
+// beginning.
 const MAX_VALUE = 2048;
 const MAX_NAME = 512;
 const MAX_ATTRIBUTES = 16_384;
 
 /**
- * True for events that the journal leaves out. The journal keeps health changes of the plugin's own containers,
- * because they explain problems with volumes.
+ * True for events that the journal leaves out. The journal keeps health changes of the plugin's own
+ * containers, because they explain problems with volumes.
  */
 export function isRoutineEvent(event: DockerEvent): boolean {
   if (event.type !== 'container') return false;
   const name = actionName(event);
   if (name === 'health_status') return roleInEvent(event.attributes) === '';
-  // The plugin reads files through a container that has no image, and so cannot run. For a protected project it does so every minute.
+  // The plugin reads files through a container that has no image, and so cannot run. For a protected project
+  // it does so every minute.
   const { image, name: container = '' } = event.attributes;
   return routineActions.includes(name) || (image === '' && container.startsWith('openebs-files-'));
 }
 
 /**
- * The record of an event. A value that was cut ends in "…", and the record has `truncated`. The attributes include labels, so
- * values that look like secrets are replaced.
+ * The record of an event. A value that was cut ends in "…", and the record has `truncated`. The attributes
+ * include labels, so values that look like secrets are replaced.
  */
 export function recordOf(node: string, event: DockerEvent): EventRecord {
   const attributes: [string, string][] = [];
@@ -85,8 +91,9 @@ function withoutArguments(action: string): string {
 }
 
 /**
- * An event of type `journal` that reports missing events between `since` and `until`. Action `gap`: events may have been
- * missed, for example before the plugin started. Action `lost`: `count` events were received but could not be saved.
+ * An event of type `journal` that reports missing events between `since` and `until`. Action `gap`: events
+ * may have been missed, for example before the plugin started. Action `lost`: `count` events were received
+ * but could not be saved.
  */
 export function noteOf(node: string, action: 'gap' | 'lost', gap: Omit<Gap, 'reason'> & { reason: string }) {
   const { reason, detail, sinceNano: since, untilNano: until, count } = gap;
@@ -101,8 +108,8 @@ export function noteOf(node: string, action: 'gap' | 'lost', gap: Omit<Gap, 'rea
 }
 
 /**
- * The key of an event in the journal. It is the same on every delivery, so no event is saved twice. Keys sort by time, and a
- * hash distinguishes events of the same nanosecond.
+ * The key of an event in the journal. It is the same on every delivery, so no event is saved twice. Keys sort
+ * by time, and a hash distinguishes events of the same nanosecond.
  */
 export function journalKey(node: string, event: DockerEvent): string {
   const hash = createHash('sha256').update(eventIdentity(event)).digest('hex').slice(0, 16);
@@ -141,14 +148,17 @@ export interface JournalQuery {
   /** Events of this node alone. Missing: events of all nodes. */
   readonly node?: string | undefined;
   /**
-   * Start and end of the range, both inclusive, in nanoseconds since 1970. A missing end means one hour from now, because the
-   * clocks of the hosts differ.
+   * Start and end of the range, both inclusive, in nanoseconds since 1970. A missing end means one hour from
+   * now, because the clocks of the hosts differ.
    */
   readonly sinceNano?: bigint | undefined;
   readonly untilNano?: bigint | undefined;
   /** Events with one of these types, e.g. `container`. Type `journal` reports missing events. */
   readonly types?: readonly string[] | undefined;
-  /** Events with one of these actions. The part after a colon is optional: `exec_create` finds `exec_create: ls`. */
+  /**
+   * Events with one of these actions. The part after a colon is optional: `exec_create` finds `exec_create:
+   * ls`.
+   */
   readonly actions?: readonly string[] | undefined;
   /** ID of the object, at least its first 12 digits, or its name. */
   readonly actor?: string | undefined;
@@ -185,10 +195,10 @@ const SLICE_NANO = 10n ** BigInt(TIME_DIGITS - SLICE_DIGITS);
 
 /**
  * Reads the events that match the query from the journals of one host, or of all.
- * @returns `events`: sorted by time, the newest last. `truncated`: more events match, and `events` has only the newest of
- *   them. `damaged`: number of skipped records, which are damaged or of a newer version.
- * @throws AppError `invalid_argument` for an invalid limit or range, `deadline_exceeded` after 20 s, and what `State.range`
- *   throws
+ * @returns `events`: sorted by time, the newest last. `truncated`: more events match, and `events` has only
+ * the newest of them. `damaged`: number of skipped records, which are damaged or of a newer version.
+ * @throws AppError `invalid_argument` for an invalid limit or range, `deadline_exceeded` after 20 s, and what
+ * `State.range` throws
  */
 export async function readJournal(ctx: Ctx, state: Pick<State, 'range'>, query: JournalQuery) {
   const limit = limitOf(query);
@@ -218,8 +228,8 @@ export async function readJournal(ctx: Ctx, state: Pick<State, 'range'>, query: 
 }
 
 /**
- * Prefixes of decimal times that cover a range, the newest first. No two prefixes overlap. The first and the last prefix may
- * also cover times outside of the range.
+ * Prefixes of decimal times that cover a range, the newest first. No two prefixes overlap. The first and the
+ * last prefix may also cover times outside of the range.
  */
 export function timeSlices(sinceNano: bigint, untilNano: bigint): string[] {
   const first = Number(sinceNano / SLICE_NANO);

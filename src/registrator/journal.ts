@@ -1,13 +1,15 @@
 /**
  * The journal: the Docker events of this host, saved in shared state for `docker openebs events`.
  *
- * Events wait in a bounded queue, so that nothing else waits for the store. They are written in batches, one transaction at a
- * time. While the store is unavailable the queue fills, and then the oldest events are dropped. The first transaction after
- * the outage adds one record with their number and time range. An event has the same key on every delivery
- * (journal-records.ts), and existing keys are never overwritten, so replays, retries and restarts cause no duplicates.
+ * Events wait in a bounded queue, so that nothing else waits for the store. They are written in batches, one
+ * transaction at a time. While the store is unavailable the queue fills, and then the oldest events are
+ * dropped. The first transaction after the outage adds one record with their number and time range. An event
+ * has the same key on every delivery (journal-records.ts), and existing keys are never overwritten, so
+ * replays, retries and restarts cause no duplicates.
  *
- * The keys are read once, at the start, and kept in memory, so trimming costs only deletes. The journal is trimmed after each
- * write and every few minutes. Only this node writes its records, and they never change, so deletes need no comparison.
+ * The keys are read once, at the start, and kept in memory, so trimming costs only deletes. The journal is
+ * trimmed after each write and every few minutes. Only this node writes its records, and they never change,
+ * so deletes need no comparison.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Ctx, withDeadline } from '../context.js';
@@ -160,8 +162,8 @@ export class Journal {
       if (!(await this.#workToDo())) return;
       const batch = this.#nextBatch();
       if (batch.length > 0) await this.#write(batch);
-      // Limits the write rate. New events wait in the queue during this pause. If the queue overflows, the oldest events are
-      // lost and counted.
+      // Limits the write rate. New events wait in the queue during this pause. If the queue overflows, the
+      // oldest events are lost and counted.
       const bytes = batch.reduce((sum, put) => sum + bytesOf(put), 0);
       await this.#pace(bytes, this.#closing.signal);
     }
@@ -173,8 +175,8 @@ export class Journal {
   }
 
   /**
-   * Waits until there are events to write, or it is time to trim. Returns false if the journal is closing and has nothing left to
-   * write.
+   * Waits until there are events to write, or it is time to trim. Returns false if the journal is closing and
+   * has nothing left to write.
    */
   async #workToDo(): Promise<boolean> {
     const { batchRecords, trimEveryMs, flushMs } = this.#limits;
@@ -190,8 +192,8 @@ export class Journal {
   #nextBatch(): Put[] {
     const { batchRecords, batchBytes } = this.#limits;
     const taken: Put[] = [];
-    // The store has accepted or rejected the previous batch, so it is available again: record how many events were lost, and
-    // when.
+    // The store has accepted or rejected the previous batch, so it is available again: record how many events
+    // were lost, and when.
     if (this.#loss !== null) {
       const detail = 'the plugin received events, but could not save them in time';
       taken.push(this.#putOf(noteOf(this.#options.node, 'lost', { reason: 'store', detail, ...this.#loss })));
@@ -262,7 +264,10 @@ export class Journal {
     };
   }
 
-  /** Retries while the store is unavailable. False if the store rejects the operation for good, or the journal closes. */
+  /**
+   * Retries while the store is unavailable. False if the store rejects the operation for good, or the journal
+   * closes.
+   */
   async #untilDone(operation: (ctx: Ctx) => Promise<void>): Promise<boolean> {
     const { signal } = this.#aborted;
     const ctx: Ctx = { log: this.#options.log, signal, requestId: 'journal' };
@@ -297,15 +302,18 @@ interface JournalBounds {
   /** Keys that sort before this one are too old. */
   oldestKey: string;
   /**
-   * Keys that sort after this one come from a clock that was ahead. They are deleted first: otherwise they would stay, and
-   * newer events would be deleted instead.
+   * Keys that sort after this one come from a clock that was ahead. They are deleted first: otherwise they
+   * would stay, and newer events would be deleted instead.
    */
   newestKey: string;
 }
 
 /** The keys of one node's journal, in memory, so that trimming reads nothing from shared state. */
 export class JournalIndex {
-  /** Key -> bytes of its record in shared state. The keys are almost in order: events arrive late by seconds at most. */
+  /**
+   * Key -> bytes of its record in shared state. The keys are almost in order: events arrive late by seconds
+   * at most.
+   */
   readonly #sizes = new Map<string, number>();
   #totalBytes = 0;
 
@@ -378,7 +386,8 @@ const journalDefaults = {
 export type JournalLimits = typeof journalDefaults;
 
 /**
- * Limits an average rate. The result resolves when the rate allows the amount, or when the signal aborts. It never rejects.
+ * Limits an average rate. The result resolves when the rate allows the amount, or when the signal aborts. It
+ * never rejects.
  * @param burst amount that can be spent at once before the limit applies
  */
 function createPace({ perSecond, burst }: { perSecond: number; burst: number }) {

@@ -1,4 +1,7 @@
-/** Reads back for users what the policies `services` and `traefik` of all hosts have registered in shared state. */
+/**
+ * Reads back for users what the policies `services` and `traefik` of all hosts have registered in shared
+ * state.
+ */
 import type { Ctx } from '../context.js';
 import { hostPort } from '../lib/addresses.js';
 import { asList, asObject, asText, parseJson } from '../lib/json.js';
@@ -31,7 +34,10 @@ export interface ListedRoute {
 /** The value in ``Header(`X-Key`, `value`)`` and its relatives can be a secret. */
 const MATCHED_VALUE = /\b((?:header|query)\w*\([^,=)]*[,=]\s*[`"]?)[^`"]*/gi;
 
-/** Lists the services below the default prefix, in the layouts `json` and `address`. Leaves out attributes, which may be secret. */
+/**
+ * Lists the services below the default prefix, in the layouts `json` and `address`. Leaves out attributes,
+ * which may be secret.
+ */
 export async function listServices(ctx: Ctx, state: Pick<State, 'range'>): Promise<ListedService[]> {
   const { entries } = await state.range(ctx, keys.services);
   return entries.map(({ key, value }) => {
@@ -43,7 +49,9 @@ export async function listServices(ctx: Ctx, state: Pick<State, 'range'>): Promi
   });
 }
 
-/** Lists the routers that the labels of containers define. Leaves out middlewares, which may have passwords. */
+/**
+ * Lists the routers that the labels of containers define. Leaves out middlewares, which may have passwords.
+ */
 export async function listRoutes(ctx: Ctx, state: Pick<State, 'range'>): Promise<ListedRoute[]> {
   const { entries } = await state.range(ctx, keys.routes);
   return entries.flatMap(({ value }) => {

@@ -7,7 +7,10 @@ export type Values = Readonly<Record<string, number | boolean | undefined>>;
 export interface MetricGroup<Source> {
   /** Identifies the part in the samples. Missing: the group has only one part. */
   readonly label?: string;
-  /** Help by name. A name that ends in `_total` is a counter, any other a gauge. Counters start at 0 with each process. */
+  /**
+   * Help by name. A name that ends in `_total` is a counter, any other a gauge. Counters start at 0 with each
+   * process.
+   */
   readonly metrics: Readonly<Record<string, string>>;
   /** Values by part. Their names are those of the metrics, without `prefix` and `_total`. */
   read(source: Source): Readonly<Record<string, Values | undefined>>;

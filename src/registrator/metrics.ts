@@ -1,9 +1,10 @@
 /**
- * The metrics for Prometheus. Totals and gauges are read at each scrape from existing statistics (`groups`). Only histograms,
- * and counters that no statistics contain, are updated here with each event and policy call.
+ * The metrics for Prometheus. Totals and gauges are read at each scrape from existing statistics (`groups`).
+ * Only histograms, and counters that no statistics contain, are updated here with each event and policy call.
  *
- * Process metrics are few, and have the names that dashboards know. prom-client's collectDefaultMetrics would add forty series,
- * a timer that wakes an idle process a hundred times a second, and an observer of each garbage collection.
+ * Process metrics are few, and have the names that dashboards know. prom-client's collectDefaultMetrics would
+ * add forty series, a timer that wakes an idle process a hundred times a second, and an observer of each
+ * garbage collection.
  */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';

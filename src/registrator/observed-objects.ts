@@ -1,15 +1,17 @@
 /**
  * Observes all objects of this Docker engine, and reports each change to a listener.
  *
- * An event is only a hint that an object may have changed. An inspection then shows whether it has. Hints that follow each
- * other closely cause one inspection. Inspections of one object never overlap, so its changes are reported in order. All
- * objects are listed and inspected every few minutes, and when events may be missing (docker/event-stream.ts reports a gap).
+ * An event is only a hint that an object may have changed. An inspection then shows whether it has. Hints
+ * that follow each other closely cause one inspection. Inspections of one object never overlap, so its
+ * changes are reported in order. All objects are listed and inspected every few minutes, and when events may
+ * be missing (docker/event-stream.ts reports a gap).
  *
- * An event that takes a container out of service is reported at once, on the basis of the last inspection (container-life.ts).
+ * An event that takes a container out of service is reported at once, on the basis of the last inspection
+ * (container-life.ts).
  *
- * An object that cannot be inspected, for example because a driver hangs, is retried with growing pauses. It delays other objects
- * by at most `slowMs`. Only a digest of each object is kept, because a thousand inspections need tens of megabytes; for running
- * containers also the compressed inspection.
+ * An object that cannot be inspected, for example because a driver hangs, is retried with growing pauses. It
+ * delays other objects by at most `slowMs`. Only a digest of each object is kept, because a thousand
+ * inspections need tens of megabytes; for running containers also the compressed inspection.
  */
 import { createHash } from 'node:crypto';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
@@ -38,7 +40,10 @@ export interface ObservedObjectsOptions {
   readonly stream: Pick<EventStream, 'subscribe'>;
   readonly objects: EngineObjects;
   readonly log: Log;
-  /** Called in order for each object; null: the object was removed. If it throws, the object is reported again later. */
+  /**
+   * Called in order for each object; null: the object was removed. If it throws, the object is reported again
+   * later.
+   */
   readonly onChange: (kind: ObjectKind, id: string, object: Inspected | null) => Promise<void>;
   readonly stopping?: StopSignals;
   readonly limits?: Partial<ObjectLimits>;
@@ -46,7 +51,8 @@ export interface ObservedObjectsOptions {
 
 const objectDefaults = {
   /**
-   * How long to wait after the first hint about an object before inspecting it. Further hints during this time have no effect.
+   * How long to wait after the first hint about an object before inspecting it. Further hints during this
+   * time have no effect.
    */
   debounceMs: 50,
   /** The same for hints that come while a container waits for its volumes (`canWait`). */
@@ -65,8 +71,8 @@ const objectDefaults = {
 export type ObjectLimits = typeof objectDefaults;
 
 /**
- * After this number of failures in a row, the start no longer waits for an object. Stale registrations are removed only after
- * the start, so one driver that hangs must not delay the removal forever.
+ * After this number of failures in a row, the start no longer waits for an object. Stale registrations are
+ * removed only after the start, so one driver that hangs must not delay the removal forever.
  */
 const GIVE_UP_AFTER = 3;
 /** During a flood of events, every nth query is still a routine one. */
@@ -74,11 +80,14 @@ const ROUTINE_EVERY = 4;
 /** Larger inspections are not kept. */
 const MAX_KEPT_CHARS = 256 * 1024;
 
-/** A query of the engine that is repeated on request: the inspection of an object, or the list of all objects of a kind. */
+/**
+ * A query of the engine that is repeated on request: the inspection of an object, or the list of all objects
+ * of a kind.
+ */
 interface Query extends Affected {
   /**
-   * Digest of what the listener knows of the object. Empty: the object has to be reported again. Null: the listener does not know
-   * it, or the list was never read.
+   * Digest of what the listener knows of the object. Empty: the object has to be reported again. Null: the
+   * listener does not know it, or the list was never read.
    */
   digest: string | null;
   /** Requested, but not begun. */
@@ -87,7 +96,9 @@ interface Query extends Affected {
   canWait?: boolean;
   /** True if only a list or a retry has requested this query. */
   isRoutine?: boolean;
-  /** A volume, or a target that is asleep. A host can have hundreds, and they rarely change without an event. */
+  /**
+   * A volume, or a target that is asleep. A host can have hundreds, and they rarely change without an event.
+   */
   isDormant?: boolean;
   /** Number of failures since the last success. */
   failures: number;
@@ -126,11 +137,13 @@ export class ObservedObjects {
   readonly #queries = new Map<string, Query>();
   readonly #lists: readonly Query[];
   /**
-   * Queries that wait for a free slot. The oldest is first, so that a flood of events cannot starve a removal.
+   * Queries that wait for a free slot. The oldest is first, so that a flood of events cannot starve a
+   * removal.
    */
   readonly #ready = new Set<Query>();
   /**
-   * The same for routine queries. They have a lower priority, so that an event does not wait for a whole list.
+   * The same for routine queries. They have a lower priority, so that an event does not wait for a whole
+   * list.
    */
   readonly #readyRoutine = new Set<Query>();
   readonly #running = new Map<Query, Promise<void>>();
@@ -139,7 +152,10 @@ export class ObservedObjects {
   /** The queries that have to succeed before the start is complete. */
   readonly #initial = new Set<Query>();
   readonly #complete = Promise.withResolvers<undefined>();
-  /** Resolves when each object that existed at the start is reported. Does not wait for those that cannot be inspected. */
+  /**
+   * Resolves when each object that existed at the start is reported. Does not wait for those that cannot be
+   * inspected.
+   */
   readonly complete = this.#complete.promise;
   readonly #closing = new AbortController();
   readonly #stopping: StopSignals;
@@ -191,11 +207,15 @@ export class ObservedObjects {
     if (query.isDue && (canWait || query.canWait !== true)) return;
     query.isDue = true;
     query.canWait = canWait;
-    // If the query is running, `#finish` starts it again. Queries of one object never overlap, so its changes are reported in order.
+    // If the query is running, `#finish` starts it again. Queries of one object never overlap, so its changes
+    // are reported in order.
     if (!this.#running.has(query)) this.#beginSoon(query);
   }
 
-  /** True until the object is inspected, and while its inspection fails. If `id` is null: true if any object of the kind is unknown. */
+  /**
+   * True until the object is inspected, and while its inspection fails. If `id` is null: true if any object
+   * of the kind is unknown.
+   */
   isUnknown(kind: ObjectKind, id: string | null): boolean {
     if (this.#queries.get(nameOf({ kind, id: null }))?.digest === null) return true;
     const isOpen = (query: Query) => this.#isPending(query) || query.failures > 0;
@@ -388,7 +408,8 @@ export class ObservedObjects {
       ? null
       : await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
     const isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
-    // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip the object.
+    // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip
+    // the object.
     query.isDormant = isDormant && listedAt === this.#dormantListedAt;
     await this.#report(query, id, () => afterEvents(inspected, eventsMeanwhile));
   }
@@ -435,7 +456,8 @@ export class ObservedObjects {
     // Clear the digest before the call: a listener that fails may have processed part of the object.
     query.digest = '';
     await this.#options.onChange(kind, id, object);
-    // Keep the digest empty if `reportAllAgain` was called during `onChange`: the listener has to evaluate this object again.
+    // Keep the digest empty if `reportAllAgain` was called during `onChange`: the listener has to evaluate
+    // this object again.
     query.digest = round === this.#reportRounds ? digest : '';
     this.#counts.changes += 1;
   }

@@ -1,4 +1,7 @@
-/** Why something is not registered. Each stage of the registrator lists its own reasons; `/v1/registry` shows all of them. */
+/**
+ * Why something is not registered. Each stage of the registrator lists its own reasons; `/v1/registry` shows
+ * all of them.
+ */
 export interface RegistrationProblem {
   /** `POLICY/INSTANCE`. Null: it concerns all policies. */
   readonly policy: string | null;

@@ -1,13 +1,16 @@
 /**
  * The registrator: registers what runs on this host in etcd and Consul, as the policies define.
  *
- * On its way from Docker to a registry, a change passes five stages, which the constructor of `Registrator` connects:
+ * On its way from Docker to a registry, a change passes five stages, which the constructor of `Registrator`
+ * connects:
  *
  * 1. event: Docker reports that something has happened to an object (docker/event-stream.ts).
  * 2. observed object: an inspection finds out whether the object has changed (observed-objects.ts).
- * 3. policies: each one returns the keys and values for this object (evaluation.ts; policies/library.ts loads them).
+ * 3. policies: each one returns the keys and values for this object (evaluation.ts; policies/library.ts loads
+ *    them).
  * 4. wanted registrations: keys that several policies or objects return are merged (registry.ts).
- * 5. backend: writes what is wanted to etcd (backends/etcd/etcd-backend.ts) or Consul, and restores it if it changes there.
+ * 5. backend: writes what is wanted to etcd (backends/etcd/etcd-backend.ts) or Consul, and restores it if it
+ *    changes there.
  *
  * For Traefik, traefik/files.ts then reads what all hosts have registered, and writes it to a file.
  */
@@ -132,7 +135,10 @@ export class Registrator {
     });
   }
 
-  /** Waits for the policies before it inspects objects. Otherwise existing registrations would be removed and added again. */
+  /**
+   * Waits for the policies before it inspects objects. Otherwise existing registrations would be removed and
+   * added again.
+   */
   async #start(): Promise<void> {
     await this.#library.loaded;
     if (isAborted(this.#closing.signal)) return;
@@ -158,8 +164,8 @@ export class Registrator {
   }
 
   /**
-   * Removes registrations of an earlier process that no policy wants any more. Repeats every minute, because at first some
-   * policies or objects may be unavailable.
+   * Removes registrations of an earlier process that no policy wants any more. Repeats every minute, because
+   * at first some policies or objects may be unavailable.
    */
   #withdrawUnwanted(): void {
     if (this.#closing.signal.aborted) return;
@@ -171,13 +177,14 @@ export class Registrator {
   }
 
   /**
-   * True if nobody knows whether an earlier registration is still wanted: its policy is not loaded, its object cannot be
-   * inspected, or the policy fails for this object.
+   * True if nobody knows whether an earlier registration is still wanted: its policy is not loaded, its
+   * object cannot be inspected, or the policy fails for this object.
    */
   #isUnknown(source: string): boolean {
     const { policy, kind, id } = parseSource(source);
     if (this.#observed.isUnknown(kind, id) || this.#evaluation.isUnknown(policy, kind, id)) return true;
-    // Remove the keys of a stopped container even if its policy is unknown: clients must not send requests to it.
+    // Remove the keys of a stopped container even if its policy is unknown: clients must not send requests to
+    // it.
     return this.#isMissing(policy) && (kind !== 'container' || this.#evaluation.hasRunning(id));
   }
 
@@ -213,7 +220,8 @@ export class Registrator {
   }
 
   /**
-   * Removes the outdated registrations that the start has skipped because their objects were being inspected again.
+   * Removes the outdated registrations that the start has skipped because their objects were being inspected
+   * again.
    * @param deadline ends the wait for the inspections, which may never stop on a busy engine
    */
   async settle(deadline: AbortSignal): Promise<void> {
@@ -281,7 +289,10 @@ export class Registrator {
     ];
   }
 
-  /** Returns why policies are not loaded, then their failures and remarks. Marks those that `#policies` also shows. */
+  /**
+   * Returns why policies are not loaded, then their failures and remarks. Marks those that `#policies` also
+   * shows.
+   */
   #policyProblems(): RegistrationProblem[] {
     const notLoaded = this.#library
       .status()

@@ -1,10 +1,12 @@
 /**
  * The keys that this host wants in the registry: the results of all policies for all its objects.
  *
- * A source of a key is a policy together with the object for which it returns the key. A key stays until it has no source. If
- * sources on this host want different values, the merge rule of their policies decides, as it does between hosts.
+ * A source of a key is a policy together with the object for which it returns the key. A key stays until it
+ * has no source. If sources on this host want different values, the merge rule of their policies decides, as
+ * it does between hosts.
  *
- * A source can have a fallback: then it uses another key while an older container, or another host, has the key.
+ * A source can have a fallback: then it uses another key while an older container, or another host, has the
+ * key.
  */
 import { objectKeyOf, type ObjectKind, type ObjectName } from '../docker/objects.js';
 import { AppError } from '../errors.js';
@@ -20,7 +22,8 @@ import type { KeyProblem } from './problems.js';
 export interface FallbackEntry {
   readonly entry: () => readonly [key: string, value: unknown];
   /**
-   * When the container was created. The oldest one gets the key, so the result is the same after a restart of the registrator.
+   * When the container was created. The oldest one gets the key, so the result is the same after a restart of
+   * the registrator.
    */
   readonly createdMs: number;
   /** If true, a container keeps the key or the fallback that it has, regardless of its age. */
@@ -41,11 +44,14 @@ interface SourceValue extends Candidate, GivenValue {
   hasYielded?: boolean | undefined;
 }
 
-/** Limit for all keys and values together. The process has about 500 MB of memory and keeps about four copies of each. */
+/**
+ * Limit for all keys and values together. The process has about 500 MB of memory and keeps about four copies
+ * of each.
+ */
 const MAX_CHARS = 32 * 1024 * 1024;
 /**
- * If the keys and values that a policy returns for one object are longer than this in total, the registry accepts them only
- * while it stays below half of its limit. So a few such results cannot block all others.
+ * If the keys and values that a policy returns for one object are longer than this in total, the registry
+ * accepts them only while it stays below half of its limit. So a few such results cannot block all others.
  */
 const LARGE_CHARS = 64 * 1024;
 
@@ -222,7 +228,8 @@ export class Registry {
 }
 
 /**
- * Returns the sources that compete for a key. Among the sources with a fallback, only those of one container do.
+ * Returns the sources that compete for a key. Among the sources with a fallback, only those of one container
+ * do.
  */
 function competitorsOf(sources: readonly SourceValue[]): readonly SourceValue[] {
   const all = sources.filter(({ hasYielded, fallback }) => !(hasYielded && fallback?.isFinal));

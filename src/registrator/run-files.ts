@@ -59,7 +59,10 @@ export function openRunFile<T>(
   };
 }
 
-/** Replaces a file, so that readers find the old or the new content, never a part. It does not flush, because the directory is in memory. */
+/**
+ * Replaces a file, so that readers find the old or the new content, never a part. It does not flush, because
+ * the directory is in memory.
+ */
 export function replaceFile(file: string, content: string, readers: 'owner' | 'group' = 'group'): void {
   const temporary = `${file}.tmp`;
   const [directory, mode] = [path.dirname(file), readers === 'group' ? 0o750 : 0o700];

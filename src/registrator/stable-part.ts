@@ -2,8 +2,9 @@ import type { Inspected, ObjectKind } from '../docker/objects.js';
 import { asObject } from '../lib/json.js';
 
 /**
- * The inspection without values that change while the object stays the same: counters, clocks, and the log of a health check,
- * whose result is in the status. The labels of the engine are sorted, because it returns them in a new order each time.
+ * The inspection without values that change while the object stays the same: counters, clocks, and the log of
+ * a health check, whose result is in the status. The labels of the engine are sorted, because it returns them
+ * in a new order each time.
  */
 export function stablePart(kind: ObjectKind, inspected: Inspected): Inspected {
   if (kind === 'daemon') {

@@ -37,8 +37,8 @@ import type { RollbackReplicas } from '../operations/rollback-replicas.js';
 import type { Populator } from '../operations/populating/populator.js';
 
 /**
- * What the plugin offers to its services. app/core.ts fills in each field. The names are those of `VolumeDeps`,
- * so a service can pass this object to any part that needs nothing else.
+ * What the plugin offers to its services. app/core.ts fills in each field. The names are those of
+ * `VolumeDeps`, so a service can pass this object to any part that needs nothing else.
  */
 export interface Core {
   // This host.
@@ -85,7 +85,9 @@ export interface Core {
   readonly populator: Populator;
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
-  /** Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume. */
+  /**
+   * Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume.
+   */
   readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
   /** Restores the volume with this ID from the trash. */
   readonly restoreVolume: (id: string, name: string) => Promise<unknown>;

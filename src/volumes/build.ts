@@ -108,7 +108,9 @@ export interface ConnectedVolumes {
   readonly spaces: SpaceReports;
   readonly waiting: WaitingContainers;
   readonly work: VolumeWork;
-  /** Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume. */
+  /**
+   * Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume.
+   */
   readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
 }
 

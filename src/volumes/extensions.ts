@@ -19,7 +19,10 @@ export interface ExtensionHost {
   readonly link: Pick<LinkCalls, 'request'>;
 }
 
-/** `Fields` are the service's fields in the record of a volume, with those of its options. A check throws to refuse. */
+/**
+ * `Fields` are the service's fields in the record of a volume, with those of its options. A check throws to
+ * refuse.
+ */
 export interface VolumeExtension<Fields extends object = object> {
   readonly options?: ServiceOptions;
   readonly fields?: VolumeFields<Fields>;

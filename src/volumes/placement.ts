@@ -81,7 +81,8 @@ export function readNewVolume(
     { ...defaults, pool: defaultPoolFor(name, defaults.pool, records) },
     extensions.options,
   );
-  // Compose repeats the create of a volume that exists, also after something that its options name was removed.
+  // Compose repeats the create of a volume that exists, also after something that its options name was
+  // removed.
   if (records.readableVolume(name) === null) extensions.checkOptions(deps, spec);
   let ofCluster: Readonly<Record<string, string>> = {};
   try {
@@ -94,7 +95,10 @@ export function readNewVolume(
   return { name, spec, placement, isShared: !pools.of(spec.pool).hasHost };
 }
 
-/** DEFAULT_POOL overrides the cluster's default. A volume that exists matches a repeated create, even if that default has changed since. */
+/**
+ * DEFAULT_POOL overrides the cluster's default. A volume that exists matches a repeated create, even if that
+ * default has changed since.
+ */
 function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['records']): string {
   const ofCluster = ofHost === 'default' ? records.cephPools.defaultPool() : undefined;
   const existing = records.readableVolume(name);
@@ -102,7 +106,10 @@ function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['recor
   return mayHaveChanged ? activeReplica(existing).pool : (ofCluster ?? ofHost);
 }
 
-/** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and no scheduler places a clone. */
+/**
+ * True if the scheduler chooses the host. The built-in one only does so for volumes with placement options,
+ * and no scheduler places a clone.
+ */
 export function isPlaced(
   { scheduler }: PlaceDeps,
   { placement, isShared: hasNoHost, spec, populating }: NewVolume,
@@ -113,7 +120,8 @@ export function isPlaced(
 
 /**
  * Returns the host that creates a new volume. `failed`: host -> why it could not create the volume.
- * @throws `unavailable` if no host can store it, with one line for each host; `conflict` if this host is drained
+ * @throws `unavailable` if no host can store it, with one line for each host; `conflict` if this host is
+ * drained
  */
 export async function chooseHost(
   ctx: Ctx,

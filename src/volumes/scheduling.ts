@@ -1,4 +1,7 @@
-/** Answers requests about placement that create nothing: those of `docker openebs`, and those of the cluster's Docker API. */
+/**
+ * Answers requests about placement that create nothing: those of `docker openebs`, and those of the cluster's
+ * Docker API.
+ */
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { parsePlacementDefaults } from '../lib/placement.js';

@@ -5,7 +5,10 @@ import type { VolumeDeps } from './deps.js';
 import type { SpaceReports } from './space/space-reports.js';
 import type { WaitingContainers } from './waiting/waiting-containers.js';
 
-/** Adds the parts that are themselves built from `VolumeDeps`. All callers share them, and with them the lock of each volume. */
+/**
+ * Adds the parts that are themselves built from `VolumeDeps`. All callers share them, and with them the lock
+ * of each volume.
+ */
 export interface ServiceDeps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;

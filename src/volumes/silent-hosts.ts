@@ -3,7 +3,10 @@
 /** Restarts and upgrades take less time. Before that, no message should advise removing the host. */
 const MAY_BE_LOST_SECONDS = 300;
 
-/** Returns the sentence that follows the advice to bring the host back. `silentSeconds` is null if that time is unknown. */
+/**
+ * Returns the sentence that follows the advice to bring the host back. `silentSeconds` is null if that time
+ * is unknown.
+ */
 export function adviseOnSilentHost(host: string, silentSeconds: number | null): string {
   if (silentSeconds !== null && silentSeconds < MAY_BE_LOST_SECONDS) return 'If it is restarting, wait';
   return `If the host is permanently lost, run "docker openebs node rm ${host}"`;

@@ -29,7 +29,10 @@ export function volumeInUseError(name: string, node: string): AppError {
   return new UsedElsewhereError(text);
 }
 
-/** Says that no container uses the volume on `host` any more, but that its release takes longer than a mount may wait. */
+/**
+ * Says that no container uses the volume on `host` any more, but that its release takes longer than a mount
+ * may wait.
+ */
 export function stillReleasingError(name: string, host: string): AppError {
   const text = `volume ${name} is in use on host ${host}, which is still releasing it: try again in a moment`;
   return new UsedElsewhereError(text);
@@ -74,7 +77,10 @@ export function incompleteVolumeError(name: string, populating: PopulatingMark, 
   return new AppError(code, `volume ${name} is incomplete: ${describePopulating(name, populating)}`);
 }
 
-/** Says that a volume with this name exists already. It advises no removal: for Docker, the name may mean a local volume. */
+/**
+ * Says that a volume with this name exists already. It advises no removal: for Docker, the name may mean a
+ * local volume.
+ */
 export function takenNameError(name: string): AppError {
   return new AppError('conflict', `volume ${name} already exists: choose another name`);
 }
@@ -96,7 +102,10 @@ export function duplicateNodeText(host: string, node: string): string {
   return `host ${host} has the same node ID ${node} as this host. ${CLONE_REMEDY}`;
 }
 
-/** Says that a clone of this host uses the volume. The target finds that out, so it is also known without etcd. */
+/**
+ * Says that a clone of this host uses the volume. The target finds that out, so it is also known without
+ * etcd.
+ */
 export function usedByCloneError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on another host that has the same node ID ${node} as this host. ${CLONE_REMEDY}`;
   return new UsedElsewhereError(text);

@@ -1,4 +1,7 @@
-/** Compares a volume in a Ceph pool with `qemu-img bench` on the same RBD image, which uses no FUSE, loop device or file system. */
+/**
+ * Compares a volume in a Ceph pool with `qemu-img bench` on the same RBD image, which uses no FUSE, loop
+ * device or file system.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, test } from 'vitest';
@@ -147,7 +150,8 @@ async function measureJobs(name: string): Promise<Figures[]> {
 test('measures the memory', async () => {
   await createVolume(host, 'idle', { pool: 'ceph' });
   await startIdle(host, 'idle', 'idle');
-  // Each query to Ceph starts a program for a moment. What stays is the role, and its child with the program that follows the monitors.
+  // Each query to Ceph starts a program for a moment. What stays is the role, and its child with the program
+  // that follows the monitors.
   const idle = await waitFor('the client runs no query', async () => {
     const pids = await processesOf('openebs-ceph');
     return pids.length === 3 && pids;

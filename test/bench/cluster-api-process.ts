@@ -1,6 +1,6 @@
 /**
- * The part of the plugin that answers for the engines of all hosts, in a process of its own: so its memory can be measured. It serves
- * until it is killed. The argument is an `AskingHost` as JSON.
+ * The part of the plugin that answers for the engines of all hosts, in a process of its own: so its memory
+ * can be measured. It serves until it is killed. The argument is an `AskingHost` as JSON.
  */
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../src/cluster/engines/engines.js';

@@ -1,6 +1,6 @@
 /**
- * Compares figures of Docker's API for all hosts with limits, as main.bench.ts does for volumes. All hosts are on this machine, so
- * this process does the work of the nine other ones.
+ * Compares figures of Docker's API for all hosts with limits, as main.bench.ts does for volumes. All hosts
+ * are on this machine, so this process does the work of the nine other ones.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

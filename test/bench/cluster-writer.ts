@@ -1,11 +1,13 @@
 /**
- * A process on a lab host that writes one numbered record every 10 ms, and prints the outcome of each write. On SIGTERM it
- * starts no more writes, and ends when all have finished.
+ * A process on a lab host that writes one numbered record every 10 ms, and prints the outcome of each write.
+ * On SIGTERM it starts no more writes, and ends when all have finished.
  *
  * product: writes with the plugin's client, which uses any member, retries, and reads back uncertain writes
- * plain:   the yardstick, one HTTP request per record to etcd's gateway, to each member in turn, without retries
+ * plain:   the yardstick, one HTTP request per record to etcd's gateway, to each member in turn,
+ *          without retries
  *
- * Arguments: product or plain, folder of the compiled sources, folder of the certificates, prefix of the keys, endpoints.
+ * Arguments: product or plain, folder of the compiled sources, folder of the certificates, prefix of the
+ * keys, endpoints.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';

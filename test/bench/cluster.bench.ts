@@ -1,4 +1,6 @@
-/** Measures a cluster of four hosts that loses an etcd member, then a host, and then the power of all hosts. */
+/**
+ * Measures a cluster of four hosts that loses an etcd member, then a host, and then the power of all hosts.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { afterAll, beforeAll, test } from 'vitest';
@@ -22,7 +24,10 @@ const certificates = '/var/lib/openebs/certificates';
 const graceMs = Number.parseInt(GRACE.MEMBER_GRACE) * 1000;
 const KILLS = sized(3, 1);
 const POWER_CUTS = sized(2, 1);
-/** The number of acknowledged writes that the bench waits for before each fault. After the fault it waits for twice as many. */
+/**
+ * The number of acknowledged writes that the bench waits for before each fault. After the fault it waits for
+ * twice as many.
+ */
 const WRITES = sized(100, 20);
 let hosts: LabHost[];
 
@@ -246,7 +251,9 @@ async function killMember(host: LabHost): Promise<Loss> {
   return { beganMs, lostMs: nowMs() };
 }
 
-/** Cuts the network first: killed processes close their connections, but a host that loses its power does not. */
+/**
+ * Cuts the network first: killed processes close their connections, but a host that loses its power does not.
+ */
 async function cutPower(host: LabHost): Promise<Loss> {
   const beganMs = nowMs();
   await host.cut();

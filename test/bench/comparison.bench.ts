@@ -1,6 +1,7 @@
 /**
- * Draws the plot of docs/costs.md: the same requests to a file in a local volume, in two of ours, and on NFS. `qemu-img bench` sends them
- * all, because it has its own NFS client, and not every kernel has one. The server is NFS-Ganesha, in user space.
+ * Draws the plot of docs/costs.md: the same requests to a file in a local volume, in two of ours, and on NFS.
+ * `qemu-img bench` sends them all, because it has its own NFS client, and not every kernel has one. The
+ * server is NFS-Ganesha, in user space.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../support/exec.js';

@@ -20,7 +20,10 @@ interface Times {
   readonly synced: number;
 }
 
-/** `copy` returns the function that syncs. The source is not in the page cache, because a volume writes with direct I/O. */
+/**
+ * `copy` returns the function that syncs. The source is not in the page cache, because a volume writes with
+ * direct I/O.
+ */
 async function measure(copy: () => Promise<() => Promise<unknown>>): Promise<Times> {
   mkdirSync(directory);
   run('dd', `if=${source}`, 'iflag=nocache', 'count=0', 'status=none');

@@ -1,4 +1,6 @@
-/** Compares volumes on the host that stores their data with volumes of Docker's local driver on the same disk. */
+/**
+ * Compares volumes on the host that stores their data with volumes of Docker's local driver on the same disk.
+ */
 import { afterAll, beforeAll, test } from 'vitest';
 import type { LabHost } from '../support/lab.js';
 import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
@@ -21,13 +23,18 @@ afterAll(async () => {
   report('disk');
 });
 
-/** Each request to a loop device passes through a thread of the kernel. At depth 1, nothing hides that delay. */
+/**
+ * Each request to a loop device passes through a thread of the kernel. At depth 1, nothing hides that delay.
+ */
 const MOUNT_LOOP = `
   cd /var/lib; mkdir loop; truncate -s 2G loop.img; mkfs.ext4 -q -b 4096 loop.img
   mount -o loop,noinit_itable loop.img loop
   losetup --direct-io=on "$(findmnt -no SOURCE loop)"`;
 
-/** Returns the medians of the volume and of another container. They take turns, because the speed of a disk changes within seconds. */
+/**
+ * Returns the medians of the volume and of another container. They take turns, because the speed of a disk
+ * changes within seconds.
+ */
 async function compareWith(other: string, job: Job): Promise<[number, number]> {
   const ours: number[] = [];
   const theirs: number[] = [];

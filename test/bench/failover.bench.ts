@@ -1,4 +1,7 @@
-/** Measures how long a database on Ceph does not answer after its host has lost power, with the default settings. */
+/**
+ * Measures how long a database on Ceph does not answer after its host has lost power, with the default
+ * settings.
+ */
 import { afterAll, beforeAll, test } from 'vitest';
 import { parseConfig } from '../../src/config/config.js';
 import { FailoverLab } from '../support/failover-lab.js';

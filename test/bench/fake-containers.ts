@@ -67,8 +67,9 @@ export async function startFakeContainers(count: number): Promise<FakeContainers
 }
 
 /**
- * Each new version pauses or resumes the container, which changes what the registrator writes about it. The start time changes
- * too, because two changes that a busy registrator sees as one would otherwise cancel each other out.
+ * Each new version pauses or resumes the container, which changes what the registrator writes about it. The
+ * start time changes too, because two changes that a busy registrator sees as one would otherwise cancel each
+ * other out.
  */
 export function inspectionOf(id: string, { number, version }: Container): Record<string, unknown> {
   const group = number % 50;

@@ -1,14 +1,22 @@
 /**
- * All figures of `make bench`. Each bench names the **goal** of a figure: what we want, usually relative to a yardstick of the same run.
- * This table says how far the **limit** is from that: what today's code keeps, and what a regression breaks.
+ * All figures of `make bench`. Each bench names the **goal** of a figure: what we want, usually relative to a
+ * yardstick of the same run. This table says how far the **limit** is from that: what today's code keeps, and
+ * what a regression breaks.
  *
- * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some figures of I/O changed
- * by half although their code did not, so their limits catch only large regressions. The slacks of idle volumes are from one run.
+ * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some
+ * figures of I/O changed by half although their code did not, so their limits catch only large regressions.
+ * The slacks of idle volumes are from one run.
  */
 export interface Figure {
-  /** The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy. Default: 1. */
+  /**
+   * The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy.
+   * Default: 1.
+   */
   readonly slack?: number;
-  /** It is the time or processor time of some work, with a fixed goal. On a slower machine its limit grows as the start of Node does (table.ts). */
+  /**
+   * It is the time or processor time of some work, with a fixed goal. On a slower machine its limit grows as
+   * the start of Node does (table.ts).
+   */
   readonly isWork?: boolean;
   /** It needs minutes, so `make bench` measures it only with LONG=1. */
   readonly isLong?: boolean;

@@ -52,7 +52,10 @@ export async function fio(
   return side?.iops ?? 0;
 }
 
-/** Writes a file through the page cache, as most programs do, and waits until it is on the disk. Returns MiB/s. */
+/**
+ * Writes a file through the page cache, as most programs do, and waits until it is on the disk. Returns
+ * MiB/s.
+ */
 export async function writeBuffered(host: LabHost, container: string, file: string): Promise<number> {
   const mib = sized(300, 4);
   // Beside other tests, it would wait for the disks of all their hosts.

@@ -39,7 +39,10 @@ interface Use {
   readonly mb: number;
 }
 
-/** Processor time includes that of children which have ended. Memory leaves out mapped files, which the kernel drops at any time. */
+/**
+ * Processor time includes that of children which have ended. Memory leaves out mapped files, which the kernel
+ * drops at any time.
+ */
 function readProcess(pid: number) {
   const read = (file: string) => readFileSync(`/proc/${String(pid)}/${file}`, 'utf8');
   const threads = readdirSync(`/proc/${String(pid)}/task`);
@@ -89,7 +92,10 @@ async function measureIdle(on = host): Promise<Record<'own' | 'all', Use>> {
 const runUser = (on: LabHost, ...binds: string[]) =>
   on.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
 
-/** The least that VSMs ask of Docker: a container runs for each one, and is replaced. Stopped containers would take more memory. */
+/**
+ * The least that VSMs ask of Docker: a container runs for each one, and is replaced. Stopped containers would
+ * take more memory.
+ */
 async function runAndReplace(plain: LabHost): Promise<void> {
   await forEachConcurrently(VOLUMES, 2, async (name) => {
     await plain.ok('run', '-d', '--name', name, '--network', 'host', 'lab');
@@ -172,8 +178,8 @@ async function startMs(on: LabHost): Promise<number> {
 }
 
 /**
- * The least that a start asks of Docker: the other host creates and starts a container for each volume, and then that of the user.
- * `areAsleep`: meanwhile the host with the data starts as many, which exist.
+ * The least that a start asks of Docker: the other host creates and starts a container for each volume, and
+ * then that of the user. `areAsleep`: meanwhile the host with the data starts as many, which exist.
  */
 async function plainStartMs(other: LabHost, areAsleep: boolean): Promise<number> {
   const [storing, using] = [openEngine(host.socket), openEngine(other.socket)];

@@ -1,4 +1,7 @@
-/** Runs on a lab host, and delays the answers of servers (latency.ts). Arguments: a file with the milliseconds, and each `address:port`. */
+/**
+ * Runs on a lab host, and delays the answers of servers (latency.ts). Arguments: a file with the
+ * milliseconds, and each `address:port`.
+ */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, watch } from 'node:fs';

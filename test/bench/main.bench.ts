@@ -121,7 +121,9 @@ const yardstickIqn = 'iqn.2016-09.com.openebs:yardstick';
 /** qemu-img logs in with this initiator name if it gets a URL. */
 const yardstickInitiator = 'iqn.2008-11.org.linux-kvm';
 
-/** Starts a second target for qemu-img, which uses iSCSI and tgtd, but no FUSE, loop device or file system. */
+/**
+ * Starts a second target for qemu-img, which uses iSCSI and tgtd, but no FUSE, loop device or file system.
+ */
 async function startYardstick(): Promise<void> {
   const directory = join(host.lib, 'yardstick');
   const lines = Object.entries({

@@ -1,4 +1,6 @@
-/** Runs the registrator as it is released: compiled, in its own process, with the Node options of its image. */
+/**
+ * Runs the registrator as it is released: compiled, in its own process, with the Node options of its image.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';

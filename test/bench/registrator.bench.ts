@@ -312,8 +312,8 @@ function apiOf(socketPath: string, callers: number): Api {
 }
 
 /**
- * Milliseconds from the engine's timestamp of an event to the change in etcd. Excludes volumes that are removed before the
- * registrator inspects them: these are never registered.
+ * Milliseconds from the engine's timestamp of an event to the change in etcd. Excludes volumes that are
+ * removed before the registrator inspects them: these are never registered.
  */
 async function measureLatencies(
   socketPath: string,
@@ -451,8 +451,8 @@ test.runIf(hasLongFigures).each(Object.keys(kinds))(
       }
       without.push(await rate());
     }
-    // An engine's rate drifts by more than the registrator slows it down. So each rate is compared with those just before and
-    // after it.
+    // An engine's rate drifts by more than the registrator slows it down. So each rate is compared with those
+    // just before and after it.
     const share = (rates: number[]) =>
       100 * median(rates.map((one, round) => (2 * one) / (without[round]! + without[round + 1]!)));
     const rates = `alone ${median(without).toFixed(0)}/s, with curl that reads events ${share(read).toFixed(0)} %`;

@@ -1,4 +1,7 @@
-/** Measures snapshots, backups and the rollback of a project, on the host with the data. postgres.bench.ts and copy.bench.ts have more figures. */
+/**
+ * Measures snapshots, backups and the rollback of a project, on the host with the data. postgres.bench.ts and
+ * copy.bench.ts have more figures.
+ */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { addLocalRepository, backUp } from '../support/backups.js';
 import { withCli } from '../support/cli.js';

@@ -8,7 +8,10 @@ interface Expected {
   readonly goal: number;
   /** How the goal is calculated, with figures of the same run. */
   readonly yardstick: string;
-  /** How many items were measured or checked. If there were none, the value means nothing, and the verdict is EMPTY. */
+  /**
+   * How many items were measured or checked. If there were none, the value means nothing, and the verdict is
+   * EMPTY.
+   */
   readonly of?: number;
 }
 
@@ -35,7 +38,9 @@ export const unlessShort = <T>(measure: () => Promise<T>): Promise<T | null> =>
 export const sized = (many: number, few: number): number => (isShort ? few : many);
 /** The number of rounds of a measurement that takes long. */
 export const SLOW_ROUNDS = process.env['BENCH'] === 'long' ? 3 : 1;
-/** How much data a copy, a move and a backup get. Their figures are rates, so that these sizes share a goal. */
+/**
+ * How much data a copy, a move and a backup get. Their figures are rates, so that these sizes share a goal.
+ */
 export const BULK_MIB = process.env['BENCH'] === 'long' ? 2048 : sized(512, 8);
 
 /** Gets a file for each bench. */

@@ -1,4 +1,6 @@
-/** Measures the passes of a move between two directories of this machine, over the link and without an engine. */
+/**
+ * Measures the passes of a move between two directories of this machine, over the link and without an engine.
+ */
 import { once } from 'node:events';
 import { createReadStream, mkdirSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';

@@ -60,8 +60,8 @@ function causesOf({ covers, steps }: Part, changed: readonly string[]): string[]
 }
 
 /**
- * Returns the parts that the changed files call for, each with those files. A part depends on what it covers, on
- * what that uses in `src/lib/`, and on its test files and their helpers.
+ * Returns the parts that the changed files call for, each with those files. A part depends on what it covers,
+ * on what that uses in `src/lib/`, and on its test files and their helpers.
  */
 export function partsFor(changed: readonly string[]): { part: Part; files: string[] }[] {
   return parts

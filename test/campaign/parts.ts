@@ -1,4 +1,7 @@
-/** The parts that `make campaign` runs. On two processors, a part can take 40 minutes, and all of them take several hours. */
+/**
+ * The parts that `make campaign` runs. On two processors, a part can take 40 minutes, and all of them take
+ * several hours.
+ */
 export interface Step {
   readonly name: string;
   /** Projects of Vitest (vitest.config.ts). Each has its test files in the folder of its name. */
@@ -6,7 +9,10 @@ export interface Step {
   /** Parts of the paths of the test files. Default: all files of the projects. */
   readonly files?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
-  /** Version of Docker, for plugin/dev/engine-folder.sh. Default: the engine that is installed on this machine. */
+  /**
+   * Version of Docker, for plugin/dev/engine-folder.sh. Default: the engine that is installed on this
+   * machine.
+   */
   readonly engine?: string;
   /** Commit of the version from which the upgrade test starts, for plugin/dev/previous-plugin.sh. */
   readonly previous?: string;
@@ -16,20 +22,24 @@ export interface Part {
   readonly name: string;
   readonly steps: readonly Step[];
   /**
-   * Beginnings of the paths of the files whose defects this part is meant to find: `make campaign SINCE=commit`
-   * runs it if one of them has changed. Its tests, their helpers and `src/lib/` need no entry (changes.ts).
+   * Beginnings of the paths of the files whose defects this part is meant to find: `make campaign
+   * SINCE=commit` runs it if one of them has changed. Its tests, their helpers and `src/lib/` need no entry
+   * (changes.ts).
    */
   readonly covers: readonly string[];
   /** The service whose tests these are. They are deleted with it. */
   readonly service?: string;
   /**
-   * The part mostly waits: `make campaign` runs it in parallel with the others. One other part nearly fills two processors: with
-   * three at once, tests failed because etcd started too late.
+   * The part mostly waits: `make campaign` runs it in parallel with the others. One other part nearly fills
+   * two processors: with three at once, tests failed because etcd started too late.
    */
   readonly isLight?: boolean;
 }
 
-/** Each host saves the seconds of the import. The parts with other engines, and all tests that install the plugin, still do it. */
+/**
+ * Each host saves the seconds of the import. The parts with other engines, and all tests that install the
+ * plugin, still do it.
+ */
 const withImage = { LAB_OWN_IMAGE: 'imported' };
 
 /** Runs all tests in a subfolder of this folder. */
@@ -46,7 +56,8 @@ const failover = (...names: string[]): Step => ({
 });
 
 /**
- * Tests whose result can depend on the engine: how it installs, starts, stops and loses the plugin, its containers and images.
+ * Tests whose result can depend on the engine: how it installs, starts, stops and loses the plugin, its
+ * containers and images.
  */
 const engineTests = [
   ...['quick/volumes', 'quick/install', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
@@ -72,8 +83,8 @@ const engine = (version: string, args: string, env: Step['env'] = {}): Step => (
 });
 
 /**
- * Docker 29 stores images in containerd by default, and its first releases refuse API versions before 1.44. DOCKER_API_VERSION is for
- * the `docker` command of this machine, which may be older.
+ * Docker 29 stores images in containerd by default, and its first releases refuse API versions before 1.44.
+ * DOCKER_API_VERSION is for the `docker` command of this machine, which may be older.
  */
 const likeDocker29 = { DOCKER_MIN_API_VERSION: '1.44', DOCKER_API_VERSION: '1.44' };
 
@@ -87,7 +98,10 @@ const shortBench = (name: string): Step => ({
   env: { BENCH: 'short' },
 });
 
-/** The oldest Ceph that the client must work with, for the tests that depend on its version. All others use version 20. */
+/**
+ * The oldest Ceph that the client must work with, for the tests that depend on its version. All others use
+ * version 20.
+ */
 const oldCeph: Step = {
   name: 'Ceph 16',
   projects: ['campaign'],

@@ -7,15 +7,18 @@ export interface Case {
   readonly why: string;
   readonly needs?: 'mount';
   /**
-   * Returns a detail for the report. Without it, the report shows the last request and its answer. @throws if the driver breaks
-   * the rule
+   * Returns a detail for the report. Without it, the report shows the last request and its answer. @throws if
+   * the driver breaks the rule
    */
   readonly run: (trial: Trial) => Promise<string | undefined>;
 }
 
 export interface Group {
   readonly name: string;
-  /** The cases need an outage of the driver's backend. Hooks begin it before the first case and end it after the last one. */
+  /**
+   * The cases need an outage of the driver's backend. Hooks begin it before the first case and end it after
+   * the last one.
+   */
   readonly needs?: 'outage';
   /** Runs before the outage begins. */
   readonly before?: (trial: Trial) => Promise<void>;

@@ -47,7 +47,10 @@ export function shorten(text: string, length = shownLength): string {
 /** The run was interrupted. This is no verdict on the driver. */
 export class Interrupted extends Error {}
 
-/** All calls to the driver pass through this class, so a run can log them, interrupt them, and remove its volumes. */
+/**
+ * All calls to the driver pass through this class, so a run can log them, interrupt them, and remove its
+ * volumes.
+ */
 export class Trial {
   readonly settings: Settings;
   /** The last exchanges, oldest first. */

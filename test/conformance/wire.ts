@@ -13,8 +13,8 @@ export interface Reply {
 export class RuleViolation extends Error {}
 
 /**
- * The address of a unix socket has at most 107 bytes. For a longer path, this function opens the directory and returns a short
- * path through it.
+ * The address of a unix socket has at most 107 bytes. For a longer path, this function opens the directory
+ * and returns a short path through it.
  */
 export function shortenSocketPath(socketPath: string): { path: string; release: () => void } {
   if (Buffer.byteLength(socketPath) <= 107) return { path: socketPath, release: () => undefined };

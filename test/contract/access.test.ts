@@ -1,4 +1,7 @@
-/** The fake access to volumes, for tests of the volume service, must behave like the real one (test/quick/access.test.ts). */
+/**
+ * The fake access to volumes, for tests of the volume service, must behave like the real one
+ * (test/quick/access.test.ts).
+ */
 import type { Ctx } from '../../src/context.js';
 import type { AccessKind } from '../../src/dataplane/access/access.js';
 import { createLog } from '../../src/log.js';

@@ -17,7 +17,10 @@ export interface FaultyConnection {
   /** Connected through the proxy. */
   readonly state: State;
   readonly direct: State;
-  /** Makes a call whose answer from etcd is lost. `meanwhile` runs between the answer of etcd and the end of the connection. */
+  /**
+   * Makes a call whose answer from etcd is lost. `meanwhile` runs between the answer of etcd and the end of
+   * the connection.
+   */
   loseAnswer<T>(call: () => Promise<T>, meanwhile?: () => Promise<unknown>): Promise<T>;
   /** The value in etcd, read without the proxy. */
   value(key: string): Promise<string | undefined>;

@@ -24,7 +24,10 @@ export interface Outage {
 }
 
 export interface Traits {
-  /** The result without an answer: an error, or an empty list for multicast. `never`: the discovery sends no requests. */
+  /**
+   * The result without an answer: an error, or an empty list for multicast. `never`: the discovery sends no
+   * requests.
+   */
   readonly silence: 'fails' | 'none' | 'never';
   /** The result if the source does not run. `never`: the discovery needs no server. */
   readonly absence: 'fails' | 'never';

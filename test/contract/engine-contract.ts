@@ -1,4 +1,7 @@
-/** What a `DockerClient` must do. engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with Docker. */
+/**
+ * What a `DockerClient` must do. engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with
+ * Docker.
+ */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { DockerClient, Filters } from '../../src/docker/client.js';

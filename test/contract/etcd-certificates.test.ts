@@ -103,8 +103,8 @@ async function restartOneByOne(): Promise<void> {
 }
 
 /**
- * Like the plugin, makes another member the leader first. Otherwise up to three elections follow each other, which can take
- * longer than a call or a lease lasts, with any certificates.
+ * Like the plugin, makes another member the leader first. Otherwise up to three elections follow each other,
+ * which can take longer than a call or a lease lasts, with any certificates.
  */
 async function restart(etcd: TestEtcd): Promise<void> {
   const { id, leader } = await state.members.status(ctx, etcd.endpoint);

@@ -107,7 +107,8 @@ describe('a lease in etcd over a failing connection', () => {
     await answerLate();
     const lease = await granting;
     expect(lease.ageMs()).toBeGreaterThan(lateMs / 2);
-    // The client sends the first keepalive at once. Its answer is late too, and the age then counts from this request.
+    // The client sends the first keepalive at once. Its answer is late too, and the age then counts from this
+    // request.
     await answerLate();
     await until(() => lease.ageMs() < 2 * lateMs - 100);
     expect(lease.ageMs()).toBeGreaterThan(lateMs / 2);

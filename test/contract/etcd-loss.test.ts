@@ -1,4 +1,7 @@
-/** Sends many writes while the leader of three members hangs: the other two complete each write within its time limit. */
+/**
+ * Sends many writes while the leader of three members hangs: the other two complete each write within its
+ * time limit.
+ */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it } from 'vitest';

@@ -81,8 +81,8 @@ describe('the members of a real etcd', () => {
     expect((await state.get(ctx, '/openebs/x'))?.value).toBe('y');
   });
 
-  // This test may run with etcd 3.4, where a member without a majority still lists the members. With the plugin's own etcd it
-  // must not: campaign/cluster/forming.test.ts checks that.
+  // This test may run with etcd 3.4, where a member without a majority still lists the members. With the
+  // plugin's own etcd it must not: campaign/cluster/forming.test.ts checks that.
   it('report their status without a majority, and the client uses new endpoints at once', async () => {
     const [first, second, third] = etcds as [TestEtcd, TestEtcd, TestEtcd];
     await second.stop();

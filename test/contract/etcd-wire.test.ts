@@ -232,7 +232,8 @@ describe('state in etcd over a failing connection', () => {
 });
 
 describe('state in etcd over a working connection', () => {
-  // Not the proxy of the tests above: after a cut, gRPC can open connections that nothing uses (docs/decisions/shared-state.md).
+  // Not the proxy of the tests above: after a cut, gRPC can open connections that nothing uses
+  // (docs/decisions/shared-state.md).
   const uncut = createFaultyConnection();
 
   it('uses one connection for all reads, and one for all watches', async () => {

@@ -1,6 +1,6 @@
 /**
- * Kills a process that stores its state in a local file. Acknowledged writes must survive, and no write may survive only in
- * part.
+ * Kills a process that stores its state in a local file. Acknowledged writes must survive, and no write may
+ * survive only in part.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -39,8 +39,8 @@ interface Acknowledged {
 }
 
 /**
- * Runs a writer until it is killed. Returns the last acknowledged write of each key, and the total number of acknowledged
- * writes.
+ * Runs a writer until it is killed. Returns the last acknowledged write of each key, and the total number of
+ * acknowledged writes.
  */
 async function runUntilKilled(
   kill: (ready: Promise<unknown>, end: () => void, written: () => number) => Promise<void>,
@@ -69,7 +69,9 @@ async function runUntilKilled(
   return { last, count: acks.length };
 }
 
-/** Each key must have its last acknowledged write, or the write that was in progress when the process died. */
+/**
+ * Each key must have its last acknowledged write, or the write that was in progress when the process died.
+ */
 async function expectNothingLost(last: ReadonlyMap<string, Acknowledged>): Promise<void> {
   const state = await openLocalState({ directory, shown: directory });
   const { entries, revision } = await state.range(ctx, '');

@@ -1,4 +1,6 @@
-/** How the mounter changes the size of a backing file. See snapshots.test.ts for the adapters that pass it. */
+/**
+ * How the mounter changes the size of a backing file. See snapshots.test.ts for the adapters that pass it.
+ */
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';

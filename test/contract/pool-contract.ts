@@ -1,4 +1,7 @@
-/** What each `Pool` must do. A new kind is complete when it passes this suite: see pool.test.ts for two examples. */
+/**
+ * What each `Pool` must do. A new kind is complete when it passes this suite: see pool.test.ts for two
+ * examples.
+ */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { isNearlyFull } from '../../src/dataplane/pools/pool-space.js';
@@ -7,7 +10,10 @@ import { type Pool, type ReplicaKey, type Replica, LostDataError } from '../../s
 /** An empty pool, and the faults that can happen to it. The methods may return promises. */
 export interface PoolUnderTest {
   readonly pool: Pool;
-  /** Only for a pool that refuses thick replicas: makes a replica take all its space, and waits until the pool counts that. */
+  /**
+   * Only for a pool that refuses thick replicas: makes a replica take all its space, and waits until the pool
+   * counts that.
+   */
   occupy?(replica: Replica): Promise<void>;
   /** Deletes the data of a replica behind the back of the pool. */
   lose(replica: ReplicaKey): unknown;

@@ -223,7 +223,8 @@ describe.skipIf(whyNoConsul !== null)('on a real Consul agent,', () => {
       expect(warnings).toHaveLength(7);
       const { failures } = backend.stats();
       expect(failures).toBeGreaterThan(7);
-      // Each resync causes seven failures, and runs every 300 ms. A backend that retried without a pause would have many more.
+      // Each resync causes seven failures, and runs every 300 ms. A backend that retried without a pause
+      // would have many more.
       expect(failures).toBeLessThan(100);
       backend.want('consul:/noInterval', wanted(web));
       await backend.settled();

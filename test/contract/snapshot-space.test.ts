@@ -1,4 +1,7 @@
-/** The space that shared blocks need, on real pools. test/campaign/undo/space.test.ts shows it with containers. */
+/**
+ * The space that shared blocks need, on real pools. test/campaign/undo/space.test.ts shows it with
+ * containers.
+ */
 import { closeSync, fsyncSync, openSync, statfsSync, writeSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import type { VolumeRecord } from '../../src/cluster/state/records.js';
@@ -37,7 +40,9 @@ class World {
     return volume;
   }
 
-  /** Lets another program take all but so much of what snapshots may take: what exceeds 1.5 times the reserve. */
+  /**
+   * Lets another program take all but so much of what snapshots may take: what exceeds 1.5 times the reserve.
+   */
   async leave(mib: number): Promise<void> {
     const { freeBytes } = await this.pool.disk();
     const file = `${host.directoryOf(this.name)}/filler${String((count += 1))}`;

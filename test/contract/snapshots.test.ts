@@ -1,4 +1,7 @@
-/** The snapshots, transfers, freezes and growths on each file system, and those of the fakes, pass the same suites. */
+/**
+ * The snapshots, transfers, freezes and growths on each file system, and those of the fakes, pass the same
+ * suites.
+ */
 import { spawnSync } from 'node:child_process';
 import { statfsSync } from 'node:fs';
 import { beforeAll } from 'vitest';

@@ -1,4 +1,7 @@
-/** The fake targets, for tests of the volume service, must behave like the real ones (test/quick/access.test.ts). */
+/**
+ * The fake targets, for tests of the volume service, must behave like the real ones
+ * (test/quick/access.test.ts).
+ */
 import type { Ctx } from '../../src/context.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';

@@ -128,7 +128,8 @@ export function describeTransfers(
       expect(await needed()).toBe(offer.dataBytes);
       const { sentBytes } = await pass(false);
       expect(sentBytes).toBeGreaterThan(0);
-      // Whole chunks travel, but a file stores only their blocks with data. The text of `write` lies in two blocks.
+      // Whole chunks travel, but a file stores only their blocks with data. The text of `write` lies in two
+      // blocks.
       expect(await needed()).toBeLessThanOrEqual(Math.max(0, offer.dataBytes - 2 * 4096));
       expect(await needed()).toBeGreaterThanOrEqual(Math.max(0, offer.dataBytes - sentBytes));
       await using _ = await to.fillPool();

@@ -1,10 +1,14 @@
 /**
- * A fake of the plugin's admin socket. A test scripts its answers, and can let it disappear, hang or drop connections.
+ * A fake of the plugin's admin socket. A test scripts its answers, and can let it disappear, hang or drop
+ * connections.
  */
 import { rm } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 
-/** The answer to a request. `drop`: closes the connection without an answer. `hang`: keeps it open without an answer. */
+/**
+ * The answer to a request. `drop`: closes the connection without an answer. `hang`: keeps it open without an
+ * answer.
+ */
 export type Scripted = { readonly status?: number; readonly body: unknown } | 'drop' | 'hang';
 
 /** @param body the parsed JSON of the request; undefined if it had no body */

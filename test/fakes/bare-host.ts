@@ -1,6 +1,7 @@
 /**
- * The host `one` with real records and a data plane in memory, on which nothing runs by itself. A test calls one decision, and chooses
- * what other hosts write meanwhile. Its cache has no watch, so it misses what they write until the code asks shared state.
+ * The host `one` with real records and a data plane in memory, on which nothing runs by itself. A test calls
+ * one decision, and chooses what other hosts write meanwhile. Its cache has no watch, so it misses what they
+ * write until the code asks shared state.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

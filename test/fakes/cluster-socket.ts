@@ -19,7 +19,10 @@ export interface SocketAnswer {
 /** Sends one request. The default client is Compose. */
 export type Ask = (method: string, path: string, body?: object, userAgent?: string) => Promise<SocketAnswer>;
 
-/** Host two stores the volume `db`. The scheduler takes the host that a label names, and otherwise prefers the last one. */
+/**
+ * Host two stores the volume `db`. The scheduler takes the host that a label names, and otherwise prefers the
+ * last one.
+ */
 export async function startClusterSocket(cluster: Cluster): Promise<Ask> {
   const { ctx, engines, socketPath } = cluster;
   void serveClusterApi(ctx, {

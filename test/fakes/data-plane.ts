@@ -1,7 +1,7 @@
 /**
- * A host's data plane in memory: files, targets, devices, file systems. Like the real one, it survives the service that uses
- * it, and rejects invalid operations. `failAt` and `dieAt` let one effect fail, before or after it is done, to simulate an
- * error or a crash.
+ * A host's data plane in memory: files, targets, devices, file systems. Like the real one, it survives the
+ * service that uses it, and rejects invalid operations. `failAt` and `dieAt` let one effect fail, before or
+ * after it is done, to simulate an error or a crash.
  */
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Freezer } from '../../src/dataplane/file-systems/freezer.js';

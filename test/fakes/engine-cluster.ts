@@ -1,6 +1,6 @@
 /**
- * Hosts whose fake engines have containers, networks, volumes and images, with real HTTP on real sockets. They answer what the Docker
- * API of the cluster asks them, and create what it sends.
+ * Hosts whose fake engines have containers, networks, volumes and images, with real HTTP on real sockets.
+ * They answer what the Docker API of the cluster asks them, and create what it sends.
  */
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -36,7 +36,10 @@ export interface FakeHost extends EngineHost {
   readonly objects: Record<Collection, FakeObject[]>;
   /** `POST /containers/create` and its body, oldest first. */
   readonly calls: string[];
-  /** `busy`: answers late. `slow`: accepts connections, and never answers. `unavailable`: has no heartbeat either. */
+  /**
+   * `busy`: answers late. `slow`: accepts connections, and never answers. `unavailable`: has no heartbeat
+   * either.
+   */
   state: 'available' | 'busy' | 'slow' | 'unavailable';
   /** Its engine answers requests whose path contains this with status 500. */
   failsAt?: string;

@@ -1,9 +1,10 @@
 /**
- * A fake Docker engine that a test scripts, with real HTTP on a real unix socket. It answers unknown calls with 501, and
- * close() then throws, so that a test cannot pass by accident.
+ * A fake Docker engine that a test scripts, with real HTTP on a real unix socket. It answers unknown calls
+ * with 501, and close() then throws, so that a test cannot pass by accident.
  *
- * It answers /_ping, /info, /version and /events, and has the plugin's image. It refuses API versions outside of the range in
- * `version`. emit() sends events. Like dockerd, it keeps the newest 256 events for `since`. raw() sends any bytes, to test incomplete chunks.
+ * It answers /_ping, /info, /version and /events, and has the plugin's image. It refuses API versions outside
+ * of the range in `version`. emit() sends events. Like dockerd, it keeps the newest 256 events for `since`.
+ * raw() sends any bytes, to test incomplete chunks.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -15,8 +16,8 @@ import type { OwnContainerSpec } from '../../src/docker/own-containers.js';
 import type { PackedImage } from '../../src/docker/own-image.js';
 
 /**
- * The image of the plugin's own containers. Its archive does not exist, but no test has to load it, because each fake engine
- * already has the image.
+ * The image of the plugin's own containers. Its archive does not exist, but no test has to load it, because
+ * each fake engine already has the image.
  */
 export const packedImage: PackedImage = {
   reference: 'openebs/data-plane:1',
@@ -43,7 +44,10 @@ export interface FakeEvent {
   Action: string;
   Actor: { ID: string; Attributes: Record<string, string> };
   scope?: string;
-  /** A string, because the number is too large for JavaScript. eventLine() writes it into the JSON as a number. */
+  /**
+   * A string, because the number is too large for JavaScript. eventLine() writes it into the JSON as a
+   * number.
+   */
   timeNano: string;
 }
 
@@ -63,7 +67,10 @@ export interface FakeEngine {
   readonly streams: number;
   handle(method: string, path: string, handler: Handler): void;
   emit(...events: FakeEvent[]): void;
-  /** Sends bytes on all streams and does not keep them for `since`. Returns false if a socket's buffer is full. */
+  /**
+   * Sends bytes on all streams and does not keep them for `since`. Returns false if a socket's buffer is
+   * full.
+   */
   raw(bytes: string | Buffer): boolean;
   /** Waits until no socket's buffer is full. */
   drained(): Promise<void>;

@@ -4,7 +4,10 @@ import { AppError } from '../../src/errors.js';
 import type { Effect } from './snapshots.js';
 
 export interface FreezeWorld {
-  /** volume id -> whose freeze it has. Delete an entry to thaw behind the plugin's back, or add one for another program. */
+  /**
+   * volume id -> whose freeze it has. Delete an entry to thaw behind the plugin's back, or add one for
+   * another program.
+   */
   readonly frozen: Map<string, symbol>;
 }
 

@@ -43,7 +43,10 @@ export class MemoryEngine extends DockerClient {
   readonly images = new Map<string, JsonObject>();
   /** reference -> ID */
   readonly tags = new Map<string, string>();
-  /** By name. As before Docker 25, a name can have several networks: the further ones have their ID as the key. */
+  /**
+   * By name. As before Docker 25, a name can have several networks: the further ones have their ID as the
+   * key.
+   */
   readonly networks = new Map<string, JsonObject>();
   readonly volumes = new Map<string, JsonObject>();
   /** Such as `stop shop-db`, in their order. */

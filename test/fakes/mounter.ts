@@ -1,4 +1,6 @@
-/** Stands in for the program openebs-mounter in tests of a file pool. It passes contract/mounter-contract.ts. */
+/**
+ * Stands in for the program openebs-mounter in tests of a file pool. It passes contract/mounter-contract.ts.
+ */
 import { access } from 'node:fs/promises';
 import { mustRun } from '../../src/dataplane/command.js';
 import type { FilePoolOptions } from '../../src/dataplane/pools/file/file-pool.js';

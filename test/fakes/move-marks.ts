@@ -1,4 +1,7 @@
-/** The marks of moves in the pools in memory. They pass the same contract as the real ones (contract/move-marks-contract.ts). */
+/**
+ * The marks of moves in the pools in memory. They pass the same contract as the real ones
+ * (contract/move-marks-contract.ts).
+ */
 import type { Cutover, MovedReplica, MoveMarks } from '../../src/dataplane/pools/move-marks.js';
 import type { Effect, SnapshotWorld } from './snapshots.js';
 

@@ -1,4 +1,6 @@
-/** What the engine lists about a container of the plugin, and about one whose image only has the same labels. */
+/**
+ * What the engine lists about a container of the plugin, and about one whose image only has the same labels.
+ */
 
 export function ownContainer(name: string, labels: Readonly<Record<string, string>> = {}) {
   const Mounts = [{ Type: 'bind', Source: `/var/lib/openebs/containers/${name}`, Destination: '/spec' }];

@@ -20,7 +20,10 @@ export interface PoolWorld extends TransferWorld, MoveMarkWorld {
   /** True: the pool is known to have a disk of its own, so an empty pool lacks it. */
   hasOwnDisk: boolean;
   fullPool: boolean;
-  /** What other programs occupy on the pool's disk. Of the volumes, only those in the trash take space: their whole size. */
+  /**
+   * What other programs occupy on the pool's disk. Of the volumes, only those in the trash take space: their
+   * whole size.
+   */
   otherBytes: number;
 }
 

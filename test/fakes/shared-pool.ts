@@ -1,6 +1,6 @@
 /**
- * A pool in memory that all hosts reach without a target. Like Ceph, it lets any number of hosts write at once unless they are fenced, so
- * only the core keeps them apart.
+ * A pool in memory that all hosts reach without a target. Like Ceph, it lets any number of hosts write at
+ * once unless they are fenced, so only the core keeps them apart.
  */
 import type { Access } from '../../src/dataplane/access/access.js';
 import { addSharedAccess } from '../../src/dataplane/access/shared-access.js';

@@ -1,4 +1,7 @@
-/** The snapshots of the pools in memory. They pass the same contract as the real ones (contract/snapshots-contract.ts). */
+/**
+ * The snapshots of the pools in memory. They pass the same contract as the real ones
+ * (contract/snapshots-contract.ts).
+ */
 import type { FileSystem } from '../../src/config/values.js';
 import {
   missingCapture,
@@ -23,11 +26,16 @@ export interface SnapshotWorld {
   readonly formatted: Map<string, FileSystem>;
   /** volume id -> size of the file system on its disk */
   readonly fileSystemBytes: Map<string, number>;
-  /** volume id -> a text that stands for its data. Tests write it; snapshots, rollbacks and clones copy it. */
+  /**
+   * volume id -> a text that stands for its data. Tests write it; snapshots, rollbacks and clones copy it.
+   */
   readonly contents: Map<string, string>;
   /** volume id -> its snapshots, the oldest first */
   readonly snapshots: Map<string, FakeSnapshot[]>;
-  /** "VOLUME-ID@NAME" -> a capture; "VOLUME-ID" -> the data of a prepared rollback; a file -> a private copy. A restart clears it. */
+  /**
+   * "VOLUME-ID@NAME" -> a capture; "VOLUME-ID" -> the data of a prepared rollback; a file -> a private copy.
+   * A restart clears it.
+   */
   readonly captures: Map<string, FakeData>;
   /** False: a snapshot copies the whole size of its volume, at `COPY_BYTES_PER_MS`. */
   sharesBlocks: boolean;

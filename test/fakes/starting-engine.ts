@@ -1,4 +1,7 @@
-/** An engine that starts containers as Docker does: it needs their dependencies, mounts their volumes, and keeps the last error. */
+/**
+ * An engine that starts containers as Docker does: it needs their dependencies, mounts their volumes, and
+ * keeps the last error.
+ */
 import type { DockerClient } from '../../src/docker/client.js';
 import { type HostConfig, parseInspection, parseList } from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';

@@ -1,4 +1,7 @@
-/** The transfers of the pools in memory. They pass the same contract as the real ones (contract/transfers-contract.ts). */
+/**
+ * The transfers of the pools in memory. They pass the same contract as the real ones
+ * (contract/transfers-contract.ts).
+ */
 import { Duplex, PassThrough, Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import type { Ctx } from '../../src/context.js';
@@ -40,7 +43,10 @@ export interface FakeIncoming {
   readonly generation: number | null;
 }
 
-/** Its effects are `send`, `receive`, `receiveLast`, `adopt` and `discardIncoming`, each with the ID of the volume. */
+/**
+ * Its effects are `send`, `receive`, `receiveLast`, `adopt` and `discardIncoming`, each with the ID of the
+ * volume.
+ */
 export function createFakeTransfers(world: TransferWorld, effect: Effect, pools: PoolKind): Transfers {
   const snapshotsOf = (volumeId: string) => world.snapshots.get(volumeId) ?? [];
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;

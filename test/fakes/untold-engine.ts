@@ -1,6 +1,6 @@
 /**
- * An engine that is unreliable: events are lost, arrive twice or in another order, and calls fail or answer late. After it has
- * lost events it reports a gap sooner or later, like the real event stream.
+ * An engine that is unreliable: events are lost, arrive twice or in another order, and calls fail or answer
+ * late. After it has lost events it reports a gap sooner or later, like the real event stream.
  */
 import type { DockerEvent, EventListener, Gap } from '../../src/docker/docker-event.js';
 import type { EventStream } from '../../src/docker/event-stream.js';
@@ -64,8 +64,9 @@ export class UnreliableEngine implements EngineObjects {
       });
     if (this.#random() < 0.3) {
       delivered.reverse();
-      // The registrator believes the removal of a volume (affected-objects.ts). If a later event overtakes it, only the next of the
-      // regular lists finds the new volume with that name. The gap stands for that list.
+      // The registrator believes the removal of a volume (affected-objects.ts). If a later event overtakes
+      // it, only the next of the regular lists finds the new volume with that name. The gap stands for that
+      // list.
       this.#isMissing ||= delivered.some(({ type, action }) => type === 'volume' && action === 'destroy');
     }
     for (const event of delivered) this.#listener({ kind: 'event', event });

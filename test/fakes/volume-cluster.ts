@@ -1,4 +1,7 @@
-/** Three hosts of the volume service in memory, with one shared state. They follow the records, and can resize. */
+/**
+ * Three hosts of the volume service in memory, with one shared state. They follow the records, and can
+ * resize.
+ */
 import { onTestFinished } from 'vitest';
 import { resizeKind } from '../../src/operations/resize.js';
 import { keys } from '../../src/cluster/state/keys.js';
@@ -44,7 +47,9 @@ export class VolumeCluster {
     return this.#plugins.get(node)!;
   }
 
-  /** Runs a call in the plugin of a host, after that has read the newest records of the volume `db` if it can. */
+  /**
+   * Runs a call in the plugin of a host, after that has read the newest records of the volume `db` if it can.
+   */
   on<T>(node: Node, call: (plugin: ClusterPlugin) => Promise<T>): Promise<T> {
     const plugin = this.plugin(node);
     return plugin.call(async () => {

@@ -1,6 +1,6 @@
 /**
- * The dependencies of the volume service, except its data plane, records and mount counts. The engine always answers, and there
- * are no other hosts.
+ * The dependencies of the volume service, except its data plane, records and mount counts. The engine always
+ * answers, and there are no other hosts.
  */
 import { createPools } from '../../src/dataplane/pools/pools.js';
 import type { Ctx } from '../../src/context.js';

@@ -1,7 +1,8 @@
 /**
- * A host of the volume service in memory. A test starts and kills processes of the service; files, shared state and the data
- * plane survive. The asynchronous context (AsyncLocalStorage) tells to which process an action belongs. When a process dies,
- * all its actions stop at once and nothing is rolled back or cleaned up, as with SIGKILL.
+ * A host of the volume service in memory. A test starts and kills processes of the service; files, shared
+ * state and the data plane survive. The asynchronous context (AsyncLocalStorage) tells to which process an
+ * action belongs. When a process dies, all its actions stop at once and nothing is rolled back or cleaned up,
+ * as with SIGKILL.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { mkdtempSync, readdirSync, statSync } from 'node:fs';
@@ -90,7 +91,10 @@ export interface VolumeHost {
   engine: MemoryEngine;
   /** How the runner reaches the containers of other hosts. `kinds` can set it. */
   link?: Pick<LinkCalls, 'request'>;
-  /** True: shared state is unavailable. Watches of a process that starts meanwhile get nothing until this is false. */
+  /**
+   * True: shared state is unavailable. Watches of a process that starts meanwhile get nothing until this is
+   * false.
+   */
   stateAway: boolean;
   /** The shared state, for reads and writes of other hosts. */
   readonly memory: State;
@@ -105,9 +109,9 @@ export interface VolumeHost {
   start(): Promise<VolumeProcess>;
   storedKeys(): Promise<string[]>;
   /**
-   * Deletes all records, as another host does when it removes the volumes. `evicted`: the other host first took over the
-   * current attachments. `evicted before`: it took over earlier attachments of this host. Resolves when the processes on this
-   * host have received the changes.
+   * Deletes all records, as another host does when it removes the volumes. `evicted`: the other host first
+   * took over the current attachments. `evicted before`: it took over earlier attachments of this host.
+   * Resolves when the processes on this host have received the changes.
    */
   removeRecords(how?: 'removed' | 'evicted' | 'evicted before'): Promise<void>;
   /** Lists the files in the host's directories, without the cache and the mount counts. */
@@ -128,7 +132,10 @@ const hooks = new Set<Hook>();
 
 const never = (): Promise<never> => new Promise<never>(() => undefined);
 
-/** Removes direct devices that are not mounted. The kernel removes them when the process that created them ends. */
+/**
+ * Removes direct devices that are not mounted. The kernel removes them when the process that created them
+ * ends.
+ */
 function removeUnusedDevices({ devices, mounts, heldDevices }: World): void {
   const mounted = new Set([...mounts.values(), ...heldDevices]);
   for (const [id, { kind, device }] of devices)
@@ -275,7 +282,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         transact: (caller, transaction) => unlessAway(() => guardedMemory.transact(caller, transaction)),
         lease: (caller, ttlMs) => guardedMemory.lease(caller, ttlMs),
         watch(prefix, listener) {
-          // The change can come from a process of another host. The listener must run in the context of this process.
+          // The change can come from a process of another host. The listener must run in the context of this
+          // process.
           const asThisProcess = AsyncLocalStorage.snapshot();
           return watchWhenAvailable(prefix, (event) => {
             if (!life.dead) asThisProcess(listener, event);

@@ -85,8 +85,8 @@ function recordChanges(): string[] {
 }
 
 /**
- * Leases with many keys are slow: etcd removes all keys of an expired lease at once. If etcd has user accounts, each write
- * under a lease also checks the permissions for all its keys.
+ * Leases with many keys are slow: etcd removes all keys of an expired lease at once. If etcd has user
+ * accounts, each write under a lease also checks the permissions for all its keys.
  */
 async function expectFewKeysPerLease(): Promise<void> {
   const counts = new Map<string, number>();

@@ -1,4 +1,6 @@
-/** `docker openebs cluster ...` with a fake plugin that restarts, refuses, hangs and sends invalid answers. */
+/**
+ * `docker openebs cluster ...` with a fake plugin that restarts, refuses, hangs and sends invalid answers.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
@@ -61,7 +63,10 @@ function inSequence(...bodies: readonly unknown[]): Route {
 
 const backupOfC1 = { 'GET /v1/cluster/state-backups/cluster': answer({ id: 'c1' }) };
 
-/** The fake plugin answers this request and one more poll, then restarts. After the restart it has the routes `then`. */
+/**
+ * The fake plugin answers this request and one more poll, then restarts. After the restart it has the routes
+ * `then`.
+ */
 function restarts(body: unknown, then: AdminSocket['routes'], unavailableMs = 600): Route {
   return () => {
     const before = plugin.routes['GET /v1/cluster'];

@@ -1,4 +1,7 @@
-/** Another host can make `data` a link to a directory of this host, also on the device of a mounted file system. Loop devices, no engine. */
+/**
+ * Another host can make `data` a link to a directory of this host, also on the device of a mounted file
+ * system. Loop devices, no engine.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,7 +39,10 @@ function edit(...requests: string[]): void {
   run('blockdev', '--flushbufs', device);
 }
 
-/** Makes `data` a link below the mounted file system, and lets the kernel forget the unused names of only this one, as it does for lack of memory. */
+/**
+ * Makes `data` a link below the mounted file system, and lets the kernel forget the unused names of only this
+ * one, as it does for lack of memory.
+ */
 function swapData(mounted: string): void {
   run('sync', '-f', mounted);
   edit('unlink /data', 'link /lure /data');

@@ -73,7 +73,10 @@ function fillPool(): void {
   run('sync', '-f', pool);
 }
 
-/** Overwrites each part of the file that has blocks. Directly, as volumes do: in a full btrfs, buffered writes are very slow. */
+/**
+ * Overwrites each part of the file that has blocks. Directly, as volumes do: in a full btrfs, buffered writes
+ * are very slow.
+ */
 function overwrite(): void {
   const parts = run('filefrag', '-b4096', '-v', file).matchAll(/^ +\d+: +(\d+)\.\. +(\d+):/gm);
   for (const [, first, last] of parts) {

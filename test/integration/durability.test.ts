@@ -1,7 +1,7 @@
 /**
- * The order of syncs and renames in a file pool. Each change must be on the disk before the next step relies on it, and before the
- * call returns, because the records change next. Where the records rely on it, that also holds for a call that repeats an
- * interrupted one.
+ * The order of syncs and renames in a file pool. Each change must be on the disk before the next step relies
+ * on it, and before the call returns, because the records change next. Where the records rely on it, that
+ * also holds for a call that repeats an interrupted one.
  */
 import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { appendFile, rename, rm } from 'node:fs/promises';

@@ -1,4 +1,7 @@
-/** Grows an ext4 that is not mounted with the real programs, and kills resize2fs in the middle. A file stands in for the device. */
+/**
+ * Grows an ext4 that is not mounted with the real programs, and kills resize2fs in the middle. A file stands
+ * in for the device.
+ */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';

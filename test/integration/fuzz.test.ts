@@ -1,6 +1,6 @@
 /**
- * Runs the fuzzers of the C code that reads input from the network (test/fuzz/fuzz.h). FUZZ_SEED selects other input, and FUZZ_TIMES
- * makes the runs so many times as long.
+ * Runs the fuzzers of the C code that reads input from the network (test/fuzz/fuzz.h). FUZZ_SEED selects
+ * other input, and FUZZ_TIMES makes the runs so many times as long.
  */
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,9 @@ interface Fuzzer {
   /** The files of the product that are linked with it. */
   readonly linked: readonly string[];
   readonly cases: number;
-  /** What a run must reach, in alphabetical order. Otherwise its input is rejected too early to find anything. */
+  /**
+   * What a run must reach, in alphabetical order. Otherwise its input is rejected too early to find anything.
+   */
   readonly outcomes: readonly string[];
   readonly bug: PlantedBug;
 }

@@ -1,7 +1,8 @@
 /**
  * File systems on a disk that does not answer: loop devices and a frozen pool, without an engine.
  *
- * These tests must not run beside lab hosts. A new mount namespace copies this machine's mounts, and only the last unmount waits for the disk.
+ * These tests must not run beside lab hosts. A new mount namespace copies this machine's mounts, and only the
+ * last unmount waits for the disk.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';

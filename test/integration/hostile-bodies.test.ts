@@ -1,4 +1,7 @@
-/** Sends random bodies to the driver's socket. Each call must get one answer that is safe to print in a terminal. */
+/**
+ * Sends random bodies to the driver's socket. Each call must get one answer that is safe to print in a
+ * terminal.
+ */
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { Agent, request } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -128,8 +131,8 @@ describe('a hostile request', () => {
     await fc.assert(
       fc.asyncProperty(fc.constantFrom(...calls), bytes, async (call, sent) => {
         if (call === 'VolumeDriver.Get' && sent.toString('utf8').trim() === '') {
-          // After a lost answer, the engine repeats a Get without its body. It would read any error as "no such volume", so the
-          // driver must close the connection without an answer.
+          // After a lost answer, the engine repeats a Get without its body. It would read any error as "no
+          // such volume", so the driver must close the connection without an answer.
           await expect(send(call, sent)).rejects.toThrow('socket hang up');
           return;
         }

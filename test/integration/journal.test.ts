@@ -16,7 +16,9 @@ async function emit(engine: FakeEngine, from: number, count: number): Promise<vo
   }
 }
 
-/** Waits until the journal has saved this many records, and has trimmed them. A failure shows its counters. */
+/**
+ * Waits until the journal has saved this many records, and has trimmed them. A failure shows its counters.
+ */
 async function untilSaved(journal: Journal, count: number): Promise<void> {
   const hasSaved = () => {
     const stats = journal.stats();

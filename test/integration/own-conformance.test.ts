@@ -1,4 +1,6 @@
-/** The conformance tests on the plugin's driver and volume service, with many volumes and an outage of etcd. */
+/**
+ * The conformance tests on the plugin's driver and volume service, with many volumes and an outage of etcd.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

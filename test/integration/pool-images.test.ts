@@ -1,4 +1,7 @@
-/** Pool images with real loop devices and mounts, and what somebody can do to their files. This process is the host. */
+/**
+ * Pool images with real loop devices and mounts, and what somebody can do to their files. This process is the
+ * host.
+ */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -69,8 +69,8 @@ describe('an etcd of the user', () => {
     await state.transact(ctx, { if: [], then: [{ put: '/openebs/x', value: 'nonce-1' }] });
     expect((await state.get(ctx, '/openebs/x'))?.value).toBe('nonce-1');
     await state.close();
-    // The plugin has created no etcd of its own: no data, no certificate, and no container (the fake `roles` reject every
-    // call).
+    // The plugin has created no etcd of its own: no data, no certificate, and no container (the fake `roles`
+    // reject every call).
     expect(readdirSync(join(hostRoot, 'var/lib/openebs'))).toEqual(['kept-in.json']);
   });
 

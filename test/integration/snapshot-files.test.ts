@@ -1,4 +1,7 @@
-/** What only snapshots in files have to get right: the bytes of a copy, full pools, attributes, and files that others have changed. */
+/**
+ * What only snapshots in files have to get right: the bytes of a copy, full pools, attributes, and files that
+ * others have changed.
+ */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -93,7 +96,8 @@ it('a copy reads the disk, and not an older page in the cache', async () => {
   const replica = await create('ext4');
   writeAt(replica, Buffer.from('old'), 0);
   run('sync', host.fileOf(replica));
-  // A write to the disk below the file system leaves the cache as it is, as a direct write can in a race with a read.
+  // A write to the disk below the file system leaves the cache as it is, as a direct write can in a race with
+  // a read.
   const [, block] = /^ +0: +0\.\. +0: +(\d+)/m.exec(run('filefrag', '-v', host.fileOf(replica)))!;
   const disk = fs.openSync(host.imageOf('ext4'), 'r+');
   fs.writeSync(disk, 'new', Number(block) * 4096);
@@ -373,7 +377,10 @@ it('a volume that has lost its backing file offers its snapshots, and keeps them
   await pools.of(replica.pool).verify(replica);
 });
 
-/** Makes a pool with the files that another one has now, as a crash would leave them. Returns the pools of the next process. */
+/**
+ * Makes a pool with the files that another one has now, as a crash would leave them. Returns the pools of the
+ * next process.
+ */
 function afterCrash(pool: string, copy: string) {
   host.addCopyOf(pool, copy);
   onTestFinished(() => {

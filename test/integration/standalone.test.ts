@@ -1,4 +1,7 @@
-/** Runs the stand-alone registrator with a fake engine and real stores, and checks its health, metrics and errors. */
+/**
+ * Runs the stand-alone registrator with a fake engine and real stores, and checks its health, metrics and
+ * errors.
+ */
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

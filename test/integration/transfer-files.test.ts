@@ -1,4 +1,7 @@
-/** What only transfers of files have to get right: each byte, holes, and interruptions. campaign/moves/ has the other cases. */
+/**
+ * What only transfers of files have to get right: each byte, holes, and interruptions. campaign/moves/ has
+ * the other cases.
+ */
 import { expect, it } from 'vitest';
 import { run } from '../support/real-pools.js';
 import {

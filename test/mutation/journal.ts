@@ -1,4 +1,6 @@
-/** The files in build/mutation/ through which test/mutate.ts and its test processes exchange work and results. */
+/**
+ * The files in build/mutation/ through which test/mutate.ts and its test processes exchange work and results.
+ */
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 
 export const DIRECTORY = 'build/mutation';

@@ -1,4 +1,7 @@
-/** Finds the mutants of a source file, and compiles all of them into it, so that a running test process can switch between them. */
+/**
+ * Finds the mutants of a source file, and compiles all of them into it, so that a running test process can
+ * switch between them.
+ */
 import { createHash } from 'node:crypto';
 import { parseAst } from 'vitest/node';
 

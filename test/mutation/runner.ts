@@ -1,4 +1,6 @@
-/** Runs in each test process: repeats a test once for each of its mutants, without loading any module again. */
+/**
+ * Runs in each test process: repeats a test once for each of its mutants, without loading any module again.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { type RunnerTask, type RunnerTestCase, TestRunner } from 'vitest';
@@ -11,7 +13,10 @@ const MAX_PROBES = 5_000_000;
 const { setInterval, clearInterval } = globalThis;
 const now = performance.now.bind(performance);
 
-/** A clock in ms that stands still while this thread waits for a processor, so that a busy machine causes no timeouts. */
+/**
+ * A clock in ms that stands still while this thread waits for a processor, so that a busy machine causes no
+ * timeouts.
+ */
 function ownTime(): number {
   const [, waitedNs] = readFileSync('/proc/thread-self/schedstat', 'utf8').split(' ');
   return now() - Number(waitedNs) / 1e6;
@@ -42,7 +47,9 @@ Object.assign(globalThis, { mutation });
 type Attempt = Parameters<TestRunner['onBeforeTryTask']>[1];
 
 export default class MutationRunner extends TestRunner {
-  /** The mutants of the current test. One more run follows them, without a mutant, to confirm the failures. */
+  /**
+   * The mutants of the current test. One more run follows them, without a mutant, to confirm the failures.
+   */
   #mutants: string[] = [];
   readonly #failures = new Map<string, Trial['outcome']>();
   #hasTimedOut = false;

@@ -1,4 +1,7 @@
-/** The access modes iSCSI and direct on a real engine, without the plugin: both meet the contract and show the same data. */
+/**
+ * The access modes iSCSI and direct on a real engine, without the plugin: both meet the contract and show the
+ * same data.
+ */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -29,7 +32,9 @@ import { defaultOptions } from '../fakes/volume.js';
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const SIZE = 128 * 2 ** 20;
 let host: LabHost;
-/** The plugin finds its program openebs-mounter in PATH. This folder provides it to the test, with sanitizers. */
+/**
+ * The plugin finds its program openebs-mounter in PATH. This folder provides it to the test, with sanitizers.
+ */
 const programs = mkdtempSync(join(tmpdir(), 'programs-'));
 await provideProgram('openebs-mounter', programs);
 vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
@@ -155,8 +160,8 @@ it('a target that is restricted to one address keeps its session and rejects log
   await host.ok('restart', '-t', '0', target);
   expect(await host.shellOk(read)).toBe('1048576');
   await access.detach(ctx, id);
-  // The target still accepts 127.0.0.1, because the file `peers` contains the address of that session. Without the file, it
-  // rejects this address.
+  // The target still accepts 127.0.0.1, because the file `peers` contains the address of that session.
+  // Without the file, it rejects this address.
   await host.shellOk(`rm /var/lib/openebs/containers/${target}/peers`);
   await host.ok('restart', '-t', '0', target);
   await expect(access.attach({ ...ctx, signal: AbortSignal.timeout(5000) }, wanted)).rejects.toThrow();
@@ -214,7 +219,8 @@ it.each([
   const own = `${id}/used-7.img`;
   await host.shellOk(`cd ${pool} && mkdir -p $(dirname ${own} ${other}) && truncate -s 1M ${own} ${other}`);
   const access = worlds.direct.start();
-  // All hosts of the lab share the loop devices. If another one takes or opens the name first, the scene is set with a new name.
+  // All hosts of the lab share the loop devices. If another one takes or opens the name first, the scene is
+  // set with a new name.
   const device = await waitFor('the other file has the name of the device', async () => {
     const name = (await host.shellOk(`cd ${pool} && losetup --sizelimit 1M --find --show ${own}`)).trim();
     const { state, path } = await access.observe(ctx, id);

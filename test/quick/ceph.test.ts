@@ -1,4 +1,7 @@
-/** A takeover on a real Ceph, with the real initiators. They run without Docker: test/campaign/ceph/ has the cases with hosts. */
+/**
+ * A takeover on a real Ceph, with the real initiators. They run without Docker: test/campaign/ceph/ has the
+ * cases with hosts.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

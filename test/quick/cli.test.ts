@@ -1,4 +1,7 @@
-/** `docker openebs` as an administrator uses it: the built script is in the folder where docker finds its CLI plugins. */
+/**
+ * `docker openebs` as an administrator uses it: the built script is in the folder where docker finds its CLI
+ * plugins.
+ */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checksOf, cliFolder as folder, openebs as openebsOn, untilStatus, withCli } from '../support/cli.js';
 import { startDashboard } from '../support/dashboard.js';
@@ -141,7 +144,8 @@ describe('cluster status', () => {
 
 describe('doctor', () => {
   test("accepts a working host, and distinguishes the plugin's ports from those of other programs", async () => {
-    // Only a running target uses a port. A new volume has one; the targets of volumes that this host has just used are stopped.
+    // Only a running target uses a port. A new volume has one; the targets of volumes that this host has just
+    // used are stopped.
     await createVolume(host, 'spare');
     const found = await checksOf(host);
     for (const [name, what] of found)

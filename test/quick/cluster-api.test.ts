@@ -1,6 +1,6 @@
 /**
- * The Docker API of the cluster in this process, in front of two real engines. `docker` and Compose get the same answers as from one
- * engine. The whole plugin is tested in cluster.test.ts.
+ * The Docker API of the cluster in this process, in front of two real engines. `docker` and Compose get the
+ * same answers as from one engine. The whole plugin is tested in cluster.test.ts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -93,7 +93,10 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** Each line is a command of `docker`; after `<`, its input. The volume `far` is on the second host, and so are containers with it. */
+/**
+ * Each line is a command of `docker`; after `<`, its input. The volume `far` is on the second host, and so
+ * are containers with it.
+ */
 const script = `
 run --name aa -d -v far:/far lab sh -c "echo said; echo wrong >&2; exec sleep 1000"
 exec aa echo hello

@@ -1,4 +1,7 @@
-/** Three hosts form a cluster with the commands in README.md, share a volume, and keep working when one of them fails. */
+/**
+ * Three hosts form a cluster with the commands in README.md, share a volume, and keep working when one of
+ * them fails.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

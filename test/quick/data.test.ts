@@ -1,4 +1,6 @@
-/** How data comes in and leaves, on one host. Faults, servers and several hosts are in test/campaign/backups. */
+/**
+ * How data comes in and leaves, on one host. Faults, servers and several hosts are in test/campaign/backups.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import {
   addLocalRepository,

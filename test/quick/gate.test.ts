@@ -1,4 +1,7 @@
-/** The gate, with sanitizers, in front of a real etcd. campaign/cluster/unauthenticated.test.ts floods it on real hosts. */
+/**
+ * The gate, with sanitizers, in front of a real etcd. campaign/cluster/unauthenticated.test.ts floods it on
+ * real hosts.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
- * A target and initiators of the built image, without an engine. All initiators have the name and the password of the same
- * host, as those of its copy have.
+ * A target and initiators of the built image, without an engine. All initiators have the name and the
+ * password of the same host, as those of its copy have.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -38,7 +38,10 @@ let port: number;
 let target: ChildProcess;
 let count = 0;
 
-/** Starts a program of the image, with a /run of its own. Sees the directories of the target as /spec and /pool. */
+/**
+ * Starts a program of the image, with a /run of its own. Sees the directories of the target as /spec and
+ * /pool.
+ */
 function start(program: readonly string[], environment = ''): { child: ChildProcess; run: string } {
   const own = join(directory, String((count += 1)));
   for (const folder of ['upper', 'work', 'root', 'run']) mkdirSync(join(own, folder), { recursive: true });
@@ -96,7 +99,10 @@ function startInitiator(toPort = port): Initiator {
   };
 }
 
-/** Starts initiators until the target admits one, as the role does. Returns the exit codes of the refused ones too. */
+/**
+ * Starts initiators until the target admits one, as the role does. Returns the exit codes of the refused ones
+ * too.
+ */
 async function retry(): Promise<{ initiator: Initiator; refused: Set<number | null> }> {
   const refused = new Set<number | null>();
   for (;;) {
@@ -209,7 +215,8 @@ it('a caller without the password does not become the writer', async () => {
   const socket = connect(port, '127.0.0.1');
   const ask = async (flags: number) => {
     const request = loginHeader(0x43, flags, keys.length - 3);
-    // tgtd repeats these bytes, the ISID, the session and the tag, in its response. They look like its demand for a password.
+    // tgtd repeats these bytes, the ISID, the session and the tag, in its response. They look like its demand
+    // for a password.
     request.write('\x80CHAP_C=0x', 8, 'latin1');
     socket.write(Buffer.concat([request, keys]));
     const [response] = (await once(socket, 'data')) as [Buffer];

@@ -1,6 +1,6 @@
 /**
- * Containers are registered automatically: by the plugin, and by the stand-alone image, started as docs/registrator.md
- * describes.
+ * Containers are registered automatically: by the plugin, and by the stand-alone image, started as
+ * docs/registrator.md describes.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { EventsMessage } from '../../src/admin/messages/events.js';

@@ -1,4 +1,7 @@
-/** A host gets nothing but the plugin, from a real registry. It has neither Node nor the archive nor this source code. */
+/**
+ * A host gets nothing but the plugin, from a real registry. It has neither Node nor the archive nor this
+ * source code.
+ */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
@@ -25,7 +28,10 @@ beforeAll(async () => {
 
 afterAll(() => closeAll([host, first]));
 
-/** Returns the block of commands in a page that has this text, with the name of a plugin in the lab's registry. */
+/**
+ * Returns the block of commands in a page that has this text, with the name of a plugin in the lab's
+ * registry.
+ */
 const blockWith = (page: string, text: string, plugin: string) =>
   blockOf(page, text)
     .replaceAll('sudo ', '')

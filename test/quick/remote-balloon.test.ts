@@ -86,7 +86,8 @@ it('the container of the initiator creates the balloon again after it was delete
 });
 
 it('a resize that waits for the disk blocks no process of the plugin', async () => {
-  // A resize waits only if it happens to meet a commit of the journal. With this attribute, it waits for a commit of its own.
+  // A resize waits only if it happens to meet a commit of the journal. With this attribute, it waits for a
+  // commit of its own.
   run('chattr', '+S', join(mountpoint, '.balloon'));
   run('fsfreeze', '-f', pool);
   try {

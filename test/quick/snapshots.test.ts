@@ -1,4 +1,6 @@
-/** What docs/snapshots.md promises, on one host. Several hosts, kills and databases are in test/campaign/undo. */
+/**
+ * What docs/snapshots.md promises, on one host. Several hosts, kills and databases are in test/campaign/undo.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';

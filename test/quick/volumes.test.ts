@@ -1,4 +1,7 @@
-/** The behaviour of volumes on one host that docs/volumes.md describes. Tests of failures are in test/campaign. */
+/**
+ * The behaviour of volumes on one host that docs/volumes.md describes. Tests of failures are in
+ * test/campaign.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -28,7 +31,8 @@ let before: Traces;
 
 beforeAll(async () => {
   host = await startProductHost({ name: 'volumes' }, NO_TRASH);
-  // The first volume creates what all volumes share (image, etcd). Later volumes must leave nothing more behind.
+  // The first volume creates what all volumes share (image, etcd). Later volumes must leave nothing more
+  // behind.
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   // While the plugin runs, as docs/volumes.md describes it.
@@ -94,8 +98,8 @@ test('an invalid option is rejected with its name, value and the allowed values,
   await expectTraces(host, before);
 });
 
-// Compose 1 compares this driver name with the engine's, which includes the tag: with plain `openebs`, its second `up` fails.
-// Compose 2 accepts both names.
+// Compose 1 compares this driver name with the engine's, which includes the tag: with plain `openebs`, its
+// second `up` fails. Compose 2 accepts both names.
 const composeFile = `
 version: "3.7"
 services:

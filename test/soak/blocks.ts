@@ -17,7 +17,10 @@ export const whereBlocks = (volume: string) => [
   script,
 ];
 
-/** Starts a writer of numbered, checksummed blocks, which flushes each block before it acknowledges it: see blocks.pl. */
+/**
+ * Starts a writer of numbered, checksummed blocks, which flushes each block before it acknowledges it: see
+ * blocks.pl.
+ */
 export async function startBlocks(
   host: LabHost,
   name: string,
@@ -45,7 +48,9 @@ export async function startBlocks(
   };
 }
 
-/** Returns the number of the last write that the container has acknowledged; 0 if its last lines have none. */
+/**
+ * Returns the number of the last write that the container has acknowledged; 0 if its last lines have none.
+ */
 export async function lastAcked(host: LabHost, container: string): Promise<number> {
   const { stdout } = await host.docker('logs', '--tail', '3', container);
   return Math.max(0, ...[...stdout.matchAll(/^acked (\d+)$/gm)].map((found) => Number(found[1])));

@@ -3,8 +3,8 @@ import { LONG_WAIT_MS, failure, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 
 /**
- * Creates a volume, writes a file to it, checks the file through another mount, and removes the volume. Retries each step that
- * a fault interrupts, as a user would. A wrong checksum is not retried.
+ * Creates a volume, writes a file to it, checks the file through another mount, and removes the volume.
+ * Retries each step that a fault interrupts, as a user would. A wrong checksum is not retried.
  *
  * @throws Error if the checksum is wrong, or if a step does not succeed in time
  */

@@ -1,7 +1,7 @@
 /**
- * A workload that runs PostgreSQL with checksums. One client inserts the rows 1, 2, 3 and so on, each in its own transaction. A
- * row is acknowledged when the client has received the reply to its commit. After a lost connection, the client continues with
- * the first row without a reply. This row may already exist.
+ * A workload that runs PostgreSQL with checksums. One client inserts the rows 1, 2, 3 and so on, each in its
+ * own transaction. A row is acknowledged when the client has received the reply to its commit. After a lost
+ * connection, the client continues with the first row without a reply. This row may already exist.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { LONG_WAIT_MS, sleep, waitFor } from '../support/exec.js';
@@ -18,8 +18,9 @@ const server = `
     -c max_wal_size=64MB -c checkpoint_timeout=30s -c fsync=on -c synchronous_commit=on`;
 
 /**
- * Matches errors while PostgreSQL restarts, after which the check is retried. PostgreSQL restarts and recovers automatically if
- * an fsync reports an earlier write that failed. This can happen long after the fault, and during a check.
+ * Matches errors while PostgreSQL restarts, after which the check is retried. PostgreSQL restarts and
+ * recovers automatically if an fsync reports an earlier write that failed. This can happen long after the
+ * fault, and during a check.
  */
 const AWAY =
   /recovery mode|starting up|shutting down|not yet accepting|closed the connection|terminating connection|is not running/;

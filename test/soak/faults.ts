@@ -1,4 +1,7 @@
-/** The faults of the soak test. `run` resolves when the fault is over, and does not wait until the workloads have recovered. */
+/**
+ * The faults of the soak test. `run` resolves when the fault is over, and does not wait until the workloads
+ * have recovered.
+ */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { displaceDataFile } from '../support/displaced-file.js';
@@ -23,7 +26,10 @@ export interface Fault {
   readonly remote?: boolean;
   /** True if the fault needs a writer of checksummed blocks. */
   readonly hitsBlocks?: boolean;
-  /** True if the fault leaves no space for new data. After any other fault, no write may have failed for lack of space. */
+  /**
+   * True if the fault leaves no space for new data. After any other fault, no write may have failed for lack
+   * of space.
+   */
   readonly fillsPool?: boolean;
   /** @param volume a volume in use, and the name of its container. Some faults hit only this one. */
   run(host: LabHost, volume: string, random: Random): Promise<unknown>;

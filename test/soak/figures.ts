@@ -1,4 +1,6 @@
-/** Finds resources that leak. The test counts them before and after the faults, when no workload is running. */
+/**
+ * Finds resources that leak. The test counts them before and after the faults, when no workload is running.
+ */
 import type { LabHost } from '../support/lab.js';
 import { listeningPorts, processesNamed, recordsOf, volumeIndependentKeys } from '../support/product.js';
 

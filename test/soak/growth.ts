@@ -1,6 +1,7 @@
 /**
- * A workload that needs new space all the time: it writes files, flushes them, and replaces the oldest. It shows whether a write
- * was refused although the pool had space, and whether the volume has all of its space again after a shortage.
+ * A workload that needs new space all the time: it writes files, flushes them, and replaces the oldest. It
+ * shows whether a write was refused although the pool had space, and whether the volume has all of its space
+ * again after a shortage.
  */
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';

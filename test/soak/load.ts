@@ -3,8 +3,9 @@ import { createVolume } from '../support/product.js';
 import type { Workload } from './workload.js';
 
 /**
- * Starts fio, which writes to random places with several requests at a time, and verifies each pass. If a fault interrupts a
- * pass, the container exits and Docker restarts it. If a pass reads wrong data, every later check fails.
+ * Starts fio, which writes to random places with several requests at a time, and verifies each pass. If a
+ * fault interrupts a pass, the container exits and Docker restarts it. If a pass reads wrong data, every
+ * later check fails.
  */
 export async function startLoad(
   host: LabHost,

@@ -1,10 +1,11 @@
 /**
- * The soak test of one host, a part of `make campaign PART=chance`. A database, writers of checksummed blocks on each file
- * system, and fio with verification run under random faults. After each fault, every workload must make progress, and all data
- * that it has acknowledged must be intact. At the end, the file systems must be consistent, and no resource may have leaked.
+ * The soak test of one host, a part of `make campaign PART=chance`. A database, writers of checksummed blocks
+ * on each file system, and fio with verification run under random faults. After each fault, every workload
+ * must make progress, and all data that it has acknowledged must be intact. At the end, the file systems must
+ * be consistent, and no resource may have leaked.
  *
- * MINUTES sets the duration, and SEED repeats the faults of a run. FAULTS=WORD,WORD uses only faults with such a word in their
- * names.
+ * MINUTES sets the duration, and SEED repeats the faults of a run. FAULTS=WORD,WORD uses only faults with
+ * such a word in their names.
  */
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -36,13 +37,18 @@ const chosen = only ? all.filter(({ name }) => only.some((part) => name.includes
 const results = 'build/soak';
 const history: string[] = [];
 const counts = new Map<string, number>();
-/** Containers that did not restart after a fault, so the test started them. Each entry also names the fault. */
+/**
+ * Containers that did not restart after a fault, so the test started them. Each entry also names the fault.
+ */
 const hands: string[] = [];
 let host: LabHost;
 let workloads: Workload[] = [];
 /** Workloads that notice if the pool's space is not shared well. */
 let growing: Growth[] = [];
-/** Workloads whose volumes are attached over iSCSI, like volumes of other hosts. The others are attached directly. */
+/**
+ * Workloads whose volumes are attached over iSCSI, like volumes of other hosts. The others are attached
+ * directly.
+ */
 const remote = ['blocks-xfs', 'load'];
 
 function tell(text: string): void {
@@ -51,7 +57,10 @@ function tell(text: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-/** Waits until the workload makes progress. If its container is not running after 90 s, starts it and reports that. */
+/**
+ * Waits until the workload makes progress. If its container is not running after 90 s, starts it and reports
+ * that.
+ */
 async function goesOn(workload: Workload, after: string): Promise<void> {
   const before = await workload.acked();
   const began = Date.now();
@@ -73,7 +82,10 @@ async function goesOn(workload: Workload, after: string): Promise<void> {
   );
 }
 
-/** Returns the start time and restart count of each workload's container. Faults with `unnoticed` must not change them. */
+/**
+ * Returns the start time and restart count of each workload's container. Faults with `unnoticed` must not
+ * change them.
+ */
 async function processesOf(): Promise<string> {
   const names = workloads.map(({ name }) => name);
   return host.ok('inspect', '--format', '{{.Name}} {{.State.StartedAt}} {{.RestartCount}}', ...names);
@@ -198,7 +210,10 @@ async function startWorkloads(): Promise<void> {
   ];
 }
 
-/** Stops all workloads and checks the file systems. Then checks all data again, through new devices and mounts. */
+/**
+ * Stops all workloads and checks the file systems. Then checks all data again, through new devices and
+ * mounts.
+ */
 async function finish(): Promise<void> {
   const acked = await Promise.all(workloads.map(async (one) => `${one.name} ${String(await one.acked())}`));
   tell(`acknowledged before the final check: ${acked.join(', ')}`);

@@ -1,4 +1,7 @@
-/** Moves between the two pools of the host, as faults of the soak test. They hit the writers of checksummed blocks. */
+/**
+ * Moves between the two pools of the host, as faults of the soak test. They hit the writers of checksummed
+ * blocks.
+ */
 import { openebsOk } from '../support/cli.js';
 import { sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';

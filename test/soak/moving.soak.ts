@@ -1,10 +1,10 @@
 /**
- * The soak test of several hosts, a part of `make campaign PART=chance`. Containers and their volumes move between two hosts
- * under faults, so a volume is attached directly on one host and over iSCSI on the other. All data that was acknowledged on one
- * host must be intact on the next.
+ * The soak test of several hosts, a part of `make campaign PART=chance`. Containers and their volumes move
+ * between two hosts under faults, so a volume is attached directly on one host and over iSCSI on the other.
+ * All data that was acknowledged on one host must be intact on the next.
  *
- * The test takes half of MINUTES, and SEED repeats the moves and faults of a run. FAULTS=WORD,WORD uses only faults with such a
- * word in their names.
+ * The test takes half of MINUTES, and SEED repeats the moves and faults of a run. FAULTS=WORD,WORD uses only
+ * faults with such a word in their names.
  */
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,7 +48,9 @@ async function ackedOf({ name, host, acked }: Moving): Promise<number> {
   );
 }
 
-/** Retries a docker command until it succeeds, because the previous host may release the volume with a delay. */
+/**
+ * Retries a docker command until it succeeds, because the previous host may release the volume with a delay.
+ */
 function until(what: string, host: LabHost, ...args: string[]): Promise<unknown> {
   return waitFor(
     what,
@@ -66,8 +68,8 @@ function until(what: string, host: LabHost, ...args: string[]): Promise<unknown>
 async function move(volume: Moving, to: LabHost): Promise<void> {
   const { name, host: from } = volume;
   volume.acked = await ackedOf(volume);
-  // Reads the log before and after the container stops: the writer acknowledges blocks until then, but `rm` also deletes the
-  // log.
+  // Reads the log before and after the container stops: the writer acknowledges blocks until then, but `rm`
+  // also deletes the log.
   await from.docker(...(random.below(2) === 0 ? ['rm', '-f', name] : ['stop', '-t', '1', name]));
   volume.acked = await ackedOf(volume);
   await from.docker('rm', '-f', name);
@@ -99,8 +101,8 @@ async function isolate(dead: LabHost, alive: LabHost): Promise<void> {
 const ownVolumeOf = ({ name }: LabHost) => ['--network', 'none', '-v', `own-${name}:/data`, 'lab'];
 
 /**
- * Starts a copy of a running host, like a clone of a virtual machine, whose network is late. The containers of the copy want the
- * volumes that the original uses.
+ * Starts a copy of a running host, like a clone of a virtual machine, whose network is late. The containers
+ * of the copy want the volumes that the original uses.
  */
 async function startCopy(original: LabHost): Promise<void> {
   // Fails until the host has a network.

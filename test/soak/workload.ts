@@ -1,10 +1,15 @@
-/** The programs that use volumes during a soak test. All data that they have acknowledged must be intact at every check. */
+/**
+ * The programs that use volumes during a soak test. All data that they have acknowledged must be intact at
+ * every check.
+ */
 import type { LabHost } from '../support/lab.js';
 
 export interface Workload {
   /** The name of its container and of its volume. */
   readonly name: string;
-  /** Returns how much it has acknowledged until now. The number grows as long as the workload makes progress. */
+  /**
+   * Returns how much it has acknowledged until now. The number grows as long as the workload makes progress.
+   */
   acked(): Promise<number>;
   /** @throws Error that names the lost or damaged data */
   check(): Promise<void>;

@@ -1,9 +1,9 @@
 /**
- * An ARM64 machine in QEMU, with Debian's kernel and Docker (plugin/build/base/arm64-machine.sh). It runs on a lab host, whose loopback
- * address it reaches as `LAB_HOST_ADDRESS`.
+ * An ARM64 machine in QEMU, with Debian's kernel and Docker (plugin/build/base/arm64-machine.sh). It runs on
+ * a lab host, whose loopback address it reaches as `LAB_HOST_ADDRESS`.
  *
- * Its clock counts instructions. So its programs see one processor that runs a billion of them in a second, however slow the emulator
- * is, and only a product that is slow itself misses a time limit.
+ * Its clock counts instructions. So its programs see one processor that runs a billion of them in a second,
+ * however slow the emulator is, and only a product that is slow itself misses a time limit.
  */
 import { join } from 'node:path';
 import { exec, execOk, waitFor } from './exec.js';
@@ -76,7 +76,10 @@ export class Arm64Machine {
     await this.qemu?.stop();
   }
 
-  /** Runs a script as root, and returns its trimmed output, including errors. Throws if one of its commands fails. */
+  /**
+   * Runs a script as root, and returns its trimmed output, including errors. Throws if one of its commands
+   * fails.
+   */
   async run(script: string): Promise<string> {
     const relay = `exec 3<>/dev/tcp/127.0.0.1/${SHELL_PORT}; cat >&3; cat <&3`;
     const input = `(set -e\n${script}\n) </dev/null 2>&1; echo "exit code $?"; exit\n`;
@@ -85,7 +88,10 @@ export class Arm64Machine {
     return output.replace(/exit code 0$/, '').trim();
   }
 
-  /** Returns the output of QEMU, and the last lines of the kernel and of Docker, which include those of the plugin. */
+  /**
+   * Returns the output of QEMU, and the last lines of the kernel and of Docker, which include those of the
+   * plugin.
+   */
   async log(): Promise<string> {
     const kernel = await exec('tail', ['-n', '30', this.console]);
     const docker = await this.run('tail -n 50 /var/log/docker.log').catch(String);

@@ -1,6 +1,6 @@
 /**
- * Real servers for repositories, each as a process of a lab host. That host needs no plugin, and must stay up: a test that destroys
- * hosts gives the server one of its own.
+ * Real servers for repositories, each as a process of a lab host. That host needs no plugin, and must stay
+ * up: a test that destroys hosts gives the server one of its own.
  */
 import { join } from 'node:path';
 import { openebs } from './cli.js';
@@ -12,7 +12,10 @@ import { repository } from './lab-seed.js';
 const MINIO_VERSION = '2025.01.20.14.49.07';
 const RCLONE_VERSION = '1.73.3';
 
-/** Debian's restic from the built image, for what a user does without the plugin. The path is also valid on lab hosts. */
+/**
+ * Debian's restic from the built image, for what a user does without the plugin. The path is also valid on
+ * lab hosts.
+ */
 export const plainRestic = join(repository, 'build/image/usr/bin/restic');
 
 /** A place for a repository, and what `backup repo add` needs for it. */
@@ -100,7 +103,10 @@ export async function makeDirectoryPlace(host: LabHost, url = '/var/lib/backups'
   return { url, credentials: {} };
 }
 
-/** Writes the secrets of a place to files on a host, and returns the options of `backup repo add` that name them. */
+/**
+ * Writes the secrets of a place to files on a host, and returns the options of `backup repo add` that name
+ * them.
+ */
 export async function loginOptions(host: LabHost, { credentials }: RepositoryPlace): Promise<string> {
   const { secret, sshKey, user } = credentials;
   await host.shellOk('cat > /run/repository-secret', { input: sshKey ?? secret ?? '' });
@@ -108,7 +114,10 @@ export async function loginOptions(host: LabHost, { credentials }: RepositoryPla
   return user === undefined ? '' : `--user ${user} --secret-file /run/repository-secret`;
 }
 
-/** Runs `backup repo add` on a host with the CLI, and returns the password. With a password, the repository must exist. */
+/**
+ * Runs `backup repo add` on a host with the CLI, and returns the password. With a password, the repository
+ * must exist.
+ */
 export async function addRepository(
   host: LabHost,
   name: string,

@@ -23,8 +23,8 @@ export function hashOf(...inputs: readonly string[]): string {
 }
 
 /**
- * Returns a folder of the cache. If it is missing, `make` creates it, and older folders of the same kind are deleted. A lock
- * lets only one of several parallel test files create it.
+ * Returns a folder of the cache. If it is missing, `make` creates it, and older folders of the same kind are
+ * deleted. A lock lets only one of several parallel test files create it.
  */
 export async function cached(
   kind: string,

@@ -84,7 +84,10 @@ export function runInTree(tree: string, network: string, directory: string, scri
   };
 }
 
-/** Starts a real role from the client's files, without Docker, and waits until it listens. Its spec is in the directory. */
+/**
+ * Starts a real role from the client's files, without Docker, and waits until it listens. Its spec is in the
+ * directory.
+ */
 export async function startLocalRole(network: string, directory: string, name: string): Promise<Confined> {
   const command = `OPENEBS_IMAGE=${await buildCephClient()} exec /usr/local/lib/openebs/openebs-role ${name}`;
   const role = runInTree(cephClientTree, network, directory, command);

@@ -1,8 +1,9 @@
 /**
- * A real Ceph for tests: a monitor, a manager and OSDs from Debian's packages. LAB_CEPH selects the version, 16 or 20 (default).
+ * A real Ceph for tests: a monitor, a manager and OSDs from Debian's packages. LAB_CEPH selects the version,
+ * 16 or 20 (default).
  *
- * It has an address of its own on the lab's bridge, so it survives whatever happens to a lab host. Its daemons run in their own
- * mount and pid namespaces, and end with the test run, as lab hosts do (lab.ts).
+ * It has an address of its own on the lab's bridge, so it survives whatever happens to a lab host. Its
+ * daemons run in their own mount and pid namespaces, and end with the test run, as lab hosts do (lab.ts).
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -18,7 +19,10 @@ export const cephVersion = process.env['LAB_CEPH'] ?? '20';
 export interface CephOptions {
   /** Default 1. With more than one, each object has two copies, and Ceph works without any one OSD. */
   readonly osds?: number;
-  /** Default false: the OSDs keep the data in memory, which is faster. `powerOff` and a restart of the only OSD need true. */
+  /**
+   * Default false: the OSDs keep the data in memory, which is faster. `powerOff` and a restart of the only
+   * OSD need true.
+   */
   readonly isDurable?: boolean;
 }
 
@@ -29,14 +33,19 @@ export interface CephLogin {
   readonly secret: string;
 }
 
-/** The RBD pool that each Ceph has from its start. The user `openebs` has `profile rbd` for it, and no other right. */
+/**
+ * The RBD pool that each Ceph has from its start. The user `openebs` has `profile rbd` for it, and no other
+ * right.
+ */
 export const RBD_POOL = 'docker';
 
 /** The directory of configuration, data and logs, as the daemons see it. */
 const HOME = '/var/lib/ceph';
 let count = 0;
 
-/** Starts a Ceph, and waits until it accepts writes. The first call on a machine unpacks Debian's packages. */
+/**
+ * Starts a Ceph, and waits until it accepts writes. The first call on a machine unpacks Debian's packages.
+ */
 export async function startCeph(options: CephOptions = {}): Promise<LabCeph> {
   const unpack = join(repository, 'plugin/dev/ceph-folder.sh');
   const tree = await execOk(unpack, [cephVersion], { timeoutMs: 900_000 });
@@ -60,7 +69,10 @@ export interface CephPoolOptions extends Partial<CephLogin> {
   readonly force?: boolean;
 }
 
-/** Adds a Ceph pool to the cluster of the hosts, and waits until each of them knows it. Each host needs the Ceph client. */
+/**
+ * Adds a Ceph pool to the cluster of the hosts, and waits until each of them knows it. Each host needs the
+ * Ceph client.
+ */
 export async function addCephPool(
   ceph: LabCeph,
   hosts: readonly LabHost[],
@@ -163,7 +175,10 @@ export class LabCeph {
     return this.#ok('ceph', ...args);
   }
 
-  /** Runs `rbd` as the administrator, and returns its output. The default pool is `RBD_POOL`. Throws if it fails. */
+  /**
+   * Runs `rbd` as the administrator, and returns its output. The default pool is `RBD_POOL`. Throws if it
+   * fails.
+   */
   rbd(...args: string[]): Promise<string> {
     return this.#ok('rbd', ...args);
   }
@@ -179,7 +194,10 @@ export class LabCeph {
     return { user, secret: await this.ceph('auth', 'get-or-create-key', `client.${user}`, ...caps) };
   }
 
-  /** Sets the quota of an RBD pool; 0 removes it. Ceph needs a few seconds to notice that a pool is full: see `isFull`. */
+  /**
+   * Sets the quota of an RBD pool; 0 removes it. Ceph needs a few seconds to notice that a pool is full: see
+   * `isFull`.
+   */
   async setQuota(bytes: number, pool = RBD_POOL): Promise<void> {
     await this.ceph('osd', 'pool', 'set-quota', pool, 'max_bytes', String(bytes));
   }
@@ -197,7 +215,10 @@ export class LabCeph {
     return new RegExp(`'${pool}' .* flags \\S*full`).test(pools);
   }
 
-  /** Silently drops all packets between the host and this Ceph, until `mend`. Also holds across a reboot of the host. */
+  /**
+   * Silently drops all packets between the host and this Ceph, until `mend`. Also holds across a reboot of
+   * the host.
+   */
   async cut(host: Pick<LabHost, 'address'>): Promise<void> {
     for (const rule of this.#rules(host)) await this.#inNetwork('iptables', '-w', '-A', ...rule);
   }
@@ -231,7 +252,10 @@ export class LabCeph {
     this.#signal(`osd.${String(id)}`, 'SIGCONT');
   }
 
-  /** Adds a monitor with another address, and removes the former one. Clients that are connected learn of both changes. */
+  /**
+   * Adds a monitor with another address, and removes the former one. Clients that are connected learn of both
+   * changes.
+   */
   async replaceMonitor(): Promise<void> {
     const [former, next] = [monitorName(this.#monitor), monitorName(this.#monitor + 1)];
     await this.#inHome(`
@@ -246,7 +270,10 @@ export class LabCeph {
     await this.#kill(`mon.${former}`);
   }
 
-  /** Gives the monitor another address while all daemons are off, so that no client learns of it. Needs `isDurable`. */
+  /**
+   * Gives the monitor another address while all daemons are off, so that no client learns of it. Needs
+   * `isDurable`.
+   */
   async moveMonitor(): Promise<void> {
     const [former, next] = [monitorName(this.#monitor), monitorName(this.#monitor + 1)];
     await this.powerOff();

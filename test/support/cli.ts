@@ -1,4 +1,7 @@
-/** Runs `docker openebs` on a lab host, and installs the built script where the docker command finds its plugins. */
+/**
+ * Runs `docker openebs` on a lab host, and installs the built script where the docker command finds its
+ * plugins.
+ */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { failure, LONG_WAIT_MS, type Result, waitFor } from './exec.js';
@@ -11,7 +14,8 @@ const script = join(repository, 'build/docker-openebs');
 export const cliFolder = '/usr/local/lib/docker/cli-plugins';
 
 /**
- * Returns a boot script that installs the CLI on a host with the copied plugin, which does not register it (lab-seed.ts).
+ * Returns a boot script that installs the CLI on a host with the copied plugin, which does not register it
+ * (lab-seed.ts).
  * @throws Error if the CLI is not built
  */
 export function withCli(): string {
@@ -21,7 +25,10 @@ export function withCli(): string {
     cp --remove-destination ${script} ${cliFolder}/docker-openebs`;
 }
 
-/** The timeout is long enough for changes of a cluster. These can write contexts, and all hosts share the home directory of this machine. */
+/**
+ * The timeout is long enough for changes of a cluster. These can write contexts, and all hosts share the home
+ * directory of this machine.
+ */
 export function openebs(host: LabHost, words: string, input = ''): Promise<Result> {
   return host.shell(`DOCKER_CONFIG=/run/docker-config docker openebs ${words}`, {
     timeoutMs: 180_000,
@@ -48,7 +55,10 @@ export interface ClusterStatus {
   readonly findings: readonly { readonly object: string; readonly what: string; readonly level: string }[];
 }
 
-/** Waits until `cluster status` answers and fulfills the condition, and returns it. The plugin checks all its volumes every 15 s. */
+/**
+ * Waits until `cluster status` answers and fulfills the condition, and returns it. The plugin checks all its
+ * volumes every 15 s.
+ */
 export function untilStatus(
   host: LabHost,
   what: string,

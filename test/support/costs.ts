@@ -1,6 +1,7 @@
 /**
- * Measures how end-to-end tests spend their time. For each test file it counts started hosts, enabled plugins and programs that
- * ran, and adds up their seconds. It writes the result to the folder TEST_COSTS; test/costs.ts prints it.
+ * Measures how end-to-end tests spend their time. For each test file it counts started hosts, enabled plugins
+ * and programs that ran, and adds up their seconds. It writes the result to the folder TEST_COSTS;
+ * test/costs.ts prints it.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';

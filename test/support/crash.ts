@@ -1,7 +1,7 @@
 /**
- * Starts hosts whose plugin has fail points (src/lib/fail-points.ts) that a test can arm. Only an environment variable that
- * users cannot set enables them. So this module stops the engine and adds the variable to the engine's configuration of the
- * plugin.
+ * Starts hosts whose plugin has fail points (src/lib/fail-points.ts) that a test can arm. Only an environment
+ * variable that users cannot set enables them. So this module stops the engine and adds the variable to the
+ * engine's configuration of the plugin.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,9 +22,9 @@ const orderFile = 'openebs/fail-point';
 const pathOf = (host: LabHost): string => join(host.run, orderFile);
 
 /**
- * The engine looks for the plugin's socket half a second after its process starts, and then every 3 s. If the process dies
- * before the engine has found the socket, the engine does not restart it: after 13 s it disables the plugin (measured with
- * 20.10.24 to 28.5.2).
+ * The engine looks for the plugin's socket half a second after its process starts, and then every 3 s. If the
+ * process dies before the engine has found the socket, the engine does not restart it: after 13 s it disables
+ * the plugin (measured with 20.10.24 to 28.5.2).
  */
 const firstLookMs = 450;
 const foundAfterMs = { afterFirstLook: 1200, afterSecondLook: 5000 };
@@ -73,8 +73,9 @@ export function arm(host: LabHost, order: Order): void {
 }
 
 /**
- * Waits until the plugin reaches the fail point, where its process stops, and kills it there. Returns false if the plugin does not
- * reach it within a minute after the operation: then a background task passed the point while it was recorded.
+ * Waits until the plugin reaches the fail point, where its process stops, and kills it there. Returns false
+ * if the plugin does not reach it within a minute after the operation: then a background task passed the
+ * point while it was recorded.
  */
 export async function killAtFailPoint(host: LabHost, operation: Promise<unknown>): Promise<boolean> {
   let endedAt = Infinity;
@@ -119,7 +120,10 @@ export async function recordFailPoints(
   return points as FailPoint[];
 }
 
-/** Waits until the engine has restarted the plugin and has found its socket, so that the plugin can be killed again. */
+/**
+ * Waits until the engine has restarted the plugin and has found its socket, so that the plugin can be killed
+ * again.
+ */
 export async function waitForPluginRestart(host: LabHost, killed: number, socket: string): Promise<void> {
   await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed, {
     everyMs: 50,
@@ -138,8 +142,8 @@ export async function waitForPluginRestart(host: LabHost, killed: number, socket
 const upMs = (): number => Number(readFileSync('/proc/uptime', 'utf8').split(' ')[0]) * 1000;
 
 /**
- * Start time of the plugin's process, in milliseconds since the kernel's start. The test cannot measure this itself: on a busy
- * machine it notices the new process much later.
+ * Start time of the plugin's process, in milliseconds since the kernel's start. The test cannot measure this
+ * itself: on a busy machine it notices the new process much later.
  */
 async function startedMs(host: LabHost): Promise<number> {
   const stat = await host.shellOk(`cat /proc/${String(await host.pluginPid())}/stat`);
@@ -152,7 +156,9 @@ export async function killAndWait(host: LabHost): Promise<void> {
   await waitForPluginRestart(host, await host.killPlugin(), socket);
 }
 
-/** Runs the operation, kills the plugin when it reaches the fail point, and waits for the next plugin process. */
+/**
+ * Runs the operation, kills the plugin when it reaches the fail point, and waits for the next plugin process.
+ */
 export async function killAt(
   host: LabHost,
   point: FailPoint,

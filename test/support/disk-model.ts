@@ -1,7 +1,7 @@
 /**
- * Knows which changes below a directory a power failure could undo, on the strictest file system: the content of a file is safe only
- * after a sync of that file, and a name only after a sync of its directory. A real power failure shows less, because ext4, xfs and btrfs
- * each write more than they were asked to.
+ * Knows which changes below a directory a power failure could undo, on the strictest file system: the content
+ * of a file is safe only after a sync of that file, and a name only after a sync of its directory. A real
+ * power failure shows less, because ext4, xfs and btrfs each write more than they were asked to.
  */
 import fs, { type BigIntStats, lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
@@ -27,7 +27,10 @@ function entriesOf(directory: string): Entries {
 
 /** Follows the calls of `node:fs/promises` in this process, until the end of the test. */
 export class DiskModel {
-  /** Such as "rename to a/b: content of a/c", for each change that was not safe when a later step relied on it. */
+  /**
+   * Such as "rename to a/b: content of a/c", for each change that was not safe when a later step relied on
+   * it.
+   */
   readonly violations = new Set<string>();
   readonly #root: string;
   readonly #temporary: RegExp;
@@ -42,7 +45,10 @@ export class DiskModel {
     this.#temporary = temporary;
   }
 
-  /** From now on, each rename requires that all earlier changes are safe, and so is the file or the directory that it publishes. */
+  /**
+   * From now on, each rename requires that all earlier changes are safe, and so is the file or the directory
+   * that it publishes.
+   */
   static async watch(root: string, temporary: RegExp): Promise<DiskModel> {
     const model = new DiskModel(root, temporary);
     model.syncAll();
@@ -87,7 +93,9 @@ export class DiskModel {
     this.#note(step, this.#unsafeChanges(this.#root));
   }
 
-  /** The same for removed names alone. Otherwise a name could come back without the data that `step` deletes. */
+  /**
+   * The same for removed names alone. Otherwise a name could come back without the data that `step` deletes.
+   */
   requireSafeRemovals(step: string): void {
     this.#note(
       step,

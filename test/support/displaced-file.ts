@@ -1,4 +1,7 @@
-/** Puts something else in the place of a volume's backing file while containers use the volume, and then brings the file back. */
+/**
+ * Puts something else in the place of a volume's backing file while containers use the volume, and then
+ * brings the file back.
+ */
 import { waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { statusOf } from './product.js';

@@ -1,4 +1,6 @@
-/** A DNS server on loopback (RFC 1035). It answers over UDP, and over TCP if an answer is too long for UDP. */
+/**
+ * A DNS server on loopback (RFC 1035). It answers over UDP, and over TCP if an answer is too long for UDP.
+ */
 import { createSocket } from 'node:dgram';
 import type { SrvRecord } from 'node:dns';
 import { Resolver } from 'node:dns/promises';
@@ -8,7 +10,8 @@ import { type AddressInfo, createServer } from 'node:net';
 export interface DnsServer {
   readonly address: string;
   /**
-   * SRV records by name, in lower case. A name without an entry does not exist; a name with null exists but has no SRV records.
+   * SRV records by name, in lower case. A name without an entry does not exist; a name with null exists but
+   * has no SRV records.
    */
   readonly records: Map<string, readonly SrvRecord[] | null>;
   /** `garbage`: answers with bytes that are not a DNS message. */

@@ -1,4 +1,7 @@
-/** A proxy between the plugin and the engine's socket. It forwards calls, or accepts them without ever answering. */
+/**
+ * A proxy between the plugin and the engine's socket. It forwards calls, or accepts them without ever
+ * answering.
+ */
 import { closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
@@ -26,7 +29,8 @@ export function createEngineProxy(host: LabHost): EngineProxy {
   let holding = false;
   let held = 0;
 
-  // A socket's path can have at most 107 bytes and the paths of lab hosts are longer, so it is named through a file descriptor.
+  // A socket's path can have at most 107 bytes and the paths of lab hosts are longer, so it is named through
+  // a file descriptor.
   function withShortPath<T>(directory: string, file: string, use: (path: string) => T): T {
     const handle = openSync(directory, 'r');
     setTimeout(() => {

@@ -20,7 +20,8 @@ export interface TestEtcd {
   /** Deletes the data of a stopped member, as if its disk was lost. It starts empty the next time. */
   forget(): Promise<void>;
   /**
-   * Calls the JSON gateway, for operations that the product does not use: compaction, users, alarms. Does not work with TLS.
+   * Calls the JSON gateway, for operations that the product does not use: compaction, users, alarms. Does not
+   * work with TLS.
    */
   admin(path: string, body: Record<string, unknown>): Promise<Record<string, unknown>>;
   /** Kills the process and removes its data. */
@@ -43,7 +44,10 @@ export function filesIn(directory: string, name: 'server' | 'peer' | 'client'): 
 
 export interface EtcdOptions {
   tls?: TestEtcdTls;
-  /** The certificates of each member: one for connections with clients, one for connections with other members. */
+  /**
+   * The certificates of each member: one for connections with clients, one for connections with other
+   * members.
+   */
   tlsOf?: (index: number) => { readonly client: TestEtcdTls; readonly peer: TestEtcdTls };
   flags?: string[];
   /** Path of the executable in build/image. Default: the etcd that is installed on this machine. */

@@ -1,5 +1,8 @@
 import { vi } from 'vitest';
 
-/** Waits until `holds` does not throw. The default of `vi.waitFor`, one second, is too short on a busy machine. */
+/**
+ * Waits until `holds` does not throw. The default of `vi.waitFor`, one second, is too short on a busy
+ * machine.
+ */
 export const eventually = <T>(holds: () => T | Promise<T>, timeoutMs = 10_000): Promise<T> =>
   vi.waitFor(holds, timeoutMs);

@@ -16,7 +16,10 @@ export interface ExecOptions {
   readonly timeoutMs?: number;
 }
 
-/** Runs a command and waits for its end. Never throws: the code is 127 if the command cannot start, and 124 after a timeout. */
+/**
+ * Runs a command and waits for its end. Never throws: the code is 127 if the command cannot start, and 124
+ * after a timeout.
+ */
 export function exec(command: string, args: readonly string[], options: ExecOptions = {}): Promise<Result> {
   return counted(command === 'docker' ? 'docker' : 'programs', () => run(command, args, options));
 }
@@ -62,7 +65,10 @@ function run(command: string, args: readonly string[], options: ExecOptions): Pr
   });
 }
 
-/** Like `exec`, but returns the trimmed standard output, and throws with the whole output if the command fails. */
+/**
+ * Like `exec`, but returns the trimmed standard output, and throws with the whole output if the command
+ * fails.
+ */
 export async function execOk(
   command: string,
   args: readonly string[],
@@ -81,7 +87,10 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** The default limit of a wait. It only ends a test that has failed, so it is long enough for a very busy machine. */
+/**
+ * The default limit of a wait. It only ends a test that has failed, so it is long enough for a very busy
+ * machine.
+ */
 const WAIT_MS = 240_000;
 /** The limit for what takes a minute even on an idle machine, for example a takeover or a reboot. */
 export const LONG_WAIT_MS = 480_000;
@@ -95,13 +104,16 @@ export interface WaitOptions {
   readonly everyMs?: number;
   /** Returns true if waiting longer is pointless. */
   readonly giveUp?: () => boolean;
-  /** Every error counts as "not yet". For the time after a fault or a start, in which the asked program may not answer. */
+  /**
+   * Every error counts as "not yet". For the time after a fault or a start, in which the asked program may
+   * not answer.
+   */
   readonly ignoreErrors?: boolean;
 }
 
 /**
- * Calls `ask` until it returns a value other than undefined and false. A failed expectation counts as "not yet", and the last
- * one is part of the message after the timeout. Any other error ends the wait.
+ * Calls `ask` until it returns a value other than undefined and false. A failed expectation counts as "not
+ * yet", and the last one is part of the message after the timeout. Any other error ends the wait.
  *
  * @param what the awaited state, as a clause: "the target runs again"
  */
@@ -134,8 +146,8 @@ function rejectUnlessExpected(what: string, reason: unknown, ignoreErrors = fals
 }
 
 /**
- * Waits until all threads of a process have stopped after SIGSTOP. `kill` returns earlier, and on a busy machine a thread could
- * still answer calls.
+ * Waits until all threads of a process have stopped after SIGSTOP. `kill` returns earlier, and on a busy
+ * machine a thread could still answer calls.
  */
 export function untilStopped(pid: number): void {
   const tasks = `/proc/${String(pid)}/task`;

@@ -1,6 +1,6 @@
 /**
- * A protected Compose project that notes what it does in a journal outside of all hosts. So the journal survives power failures, and has
- * the events of all hosts in their order.
+ * A protected Compose project that notes what it does in a journal outside of all hosts. So the journal
+ * survives power failures, and has the events of all hosts in their order.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -180,7 +180,10 @@ export class Shop {
     await client.ok('run', '--rm', '--network', 'host', 'soak', 'sh', '-c', ask);
   }
 
-  /** Checks that the host has every acknowledged write and commit, and that no writer has written after its successor. */
+  /**
+   * Checks that the host has every acknowledged write and commit, and that no writer has written after its
+   * successor.
+   */
   async verifyWrites(host: LabHost): Promise<void> {
     const journal = this.journal();
     const stored = new Set((await inside(host, 'writer', 'cat /data/log')).split('\n'));

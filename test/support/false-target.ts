@@ -1,7 +1,8 @@
 /**
- * Impersonates a stopped iSCSI target on the same port, with a different method for each connection. It prints `login` for each
- * login request, `redirected` if an initiator follows a redirect to another port, and `command` if an initiator accepts this
- * program as its target. Node runs this file directly: node false-target.ts PORT USER
+ * Impersonates a stopped iSCSI target on the same port, with a different method for each connection. It
+ * prints `login` for each login request, `redirected` if an initiator follows a redirect to another port, and
+ * `command` if an initiator accepts this program as its target. Node runs this file directly: node
+ * false-target.ts PORT USER
  */
 import { createServer, type Socket } from 'node:net';
 
@@ -23,7 +24,9 @@ interface Answer {
 
 const end: Answer = { stage: 1, next: 3 };
 const challenge = `CHAP_A=5\0CHAP_I=1\0CHAP_C=0x${'1'.repeat(32)}`;
-/** The methods of impersonation. Each lists the answers to the first login request, to the second, and so on. */
+/**
+ * The methods of impersonation. Each lists the answers to the first login request, to the second, and so on.
+ */
 const methods: readonly (readonly (readonly Answer[])[])[] = [
   // Claims that no password is needed.
   [[{ stage: 0, next: 1, text: 'AuthMethod=None' }], [end]],

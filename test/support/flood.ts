@@ -1,6 +1,6 @@
 /**
- * What a caller without credentials can send to a port. As a program, it sends all kinds at once, and ends by itself:
- * `node flood.ts SECONDS ADDRESS TLS-PORT,... ISCSI-PORT,... [SOURCE-ADDRESS...]`
+ * What a caller without credentials can send to a port. As a program, it sends all kinds at once, and ends by
+ * itself: `node flood.ts SECONDS ADDRESS TLS-PORT,... ISCSI-PORT,... [SOURCE-ADDRESS...]`
  */
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
@@ -71,7 +71,9 @@ const login: Attack = (victim) => {
   return socket.once('data', () => socket.end());
 };
 
-/** Keeps this number of connections open until the signal aborts: replaces each one that ends, after a pause. */
+/**
+ * Keeps this number of connections open until the signal aborts: replaces each one that ends, after a pause.
+ */
 export function flood(open: () => Socket, count: number, signal: AbortSignal, pauseMs = 0): void {
   const sockets = new Set<Socket>();
   const add = () => {

@@ -1,4 +1,7 @@
-/** Starts several hosts with the plugin and its own etcd, and forms a cluster of them through the admin socket. */
+/**
+ * Starts several hosts with the plugin and its own etcd, and forms a cluster of them through the admin
+ * socket.
+ */
 import { join } from 'node:path';
 import type { ClusterMessage, FormationMessage } from '../../src/admin/messages.js';
 import type { ClusterChange } from '../../src/cluster/requests/deps.js';
@@ -59,7 +62,10 @@ export async function formationOf(host: LabHost): Promise<FormationMessage> {
   return formation;
 }
 
-/** Waits until `fits` returns true. Ignores errors, because the socket is unavailable while the plugin restarts. */
+/**
+ * Waits until `fits` returns true. Ignores errors, because the socket is unavailable while the plugin
+ * restarts.
+ */
 export async function waitForFormation(
   host: LabHost,
   what: string,
@@ -104,7 +110,10 @@ export async function joinCluster(host: LabHost, token: string): Promise<void> {
   );
 }
 
-/** Waits until the cluster has exactly `count` members, all of them healthy voters, and no change is in progress. */
+/**
+ * Waits until the cluster has exactly `count` members, all of them healthy voters, and no change is in
+ * progress.
+ */
 export function waitForVoters(host: LabHost, count: number): Promise<FormationMessage> {
   return waitForFormation(
     host,

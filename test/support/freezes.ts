@@ -1,4 +1,7 @@
-/** Stops a snapshot in the middle of its freeze, and finds out whether a volume is frozen. For hosts with fail points. */
+/**
+ * Stops a snapshot in the middle of its freeze, and finds out whether a volume is frozen. For hosts with fail
+ * points.
+ */
 import { expect } from 'vitest';
 import { openebs } from './cli.js';
 import { arm, hasFired, type Order } from './crash.js';
@@ -13,7 +16,8 @@ export interface StoppedSnapshot {
 
 /**
  * Begins a snapshot on `asking`, and stops it on `storing` before its capture.
- * @param action `wait`: the plugin goes on renewing the freeze, until `disarm`. `kill`: it hangs until it is killed
+ * @param action `wait`: the plugin goes on renewing the freeze, until `disarm`. `kill`: it hangs until it is
+ * killed
  */
 export async function stopInFreeze(
   storing: LabHost,

@@ -1,11 +1,12 @@
 /**
- * An iSCSI login that pauses after its secret was accepted, and continues when a file appears. A host that is suspended during
- * a login behaves like this, and an attacker can do the same. It is a separate program because it runs in a lab host's network.
+ * An iSCSI login that pauses after its secret was accepted, and continues when a file appears. A host that is
+ * suspended during a login behaves like this, and an attacker can do the same. It is a separate program
+ * because it runs in a lab host's network.
  *
  * Usage: node half-login.ts PORT IQN INITIATOR USER SECRET_FILE GO_FILE
  *
- * It prints `held`, waits for GO_FILE, and then prints `written`, `refused`, `cut`, or `in use` if the target accepts the account but
- * another process uses it.
+ * It prints `held`, waits for GO_FILE, and then prints `written`, `refused`, `cut`, or `in use` if the target
+ * accepts the account but another process uses it.
  */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';

@@ -7,7 +7,8 @@ export interface Hooks {
 }
 
 /**
- * Makes functions of a test available as shell commands, for programs that accept commands. The socket's path must be short.
+ * Makes functions of a test available as shell commands, for programs that accept commands. The socket's path
+ * must be short.
  */
 export async function serveHooks(
   socketPath: string,

@@ -1,4 +1,7 @@
-/** Real jobs with the programs of the data-plane image, in namespaces of this machine instead of containers. They need no engine. */
+/**
+ * Real jobs with the programs of the data-plane image, in namespaces of this machine instead of containers.
+ * They need no engine.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync } from 'node:fs';
@@ -13,7 +16,10 @@ const repository = join(import.meta.dirname, '../..');
 /** In `make test`, the image can wait for the lock of the whole build. */
 export const BUILD_MS = 900_000;
 
-/** Arguments: an empty directory, the image, the capabilities, and for each mount its source, its target and `ro` or `rw`. */
+/**
+ * Arguments: an empty directory, the image, the capabilities, and for each mount its source, its target and
+ * `ro` or `rw`.
+ */
 const CONTAINER = `
   mount -t tmpfs job "$1"; cd "$1"; mkdir upper work root
   mount -t overlay job -o "lowerdir=$2,upperdir=upper,workdir=work" root
@@ -27,7 +33,10 @@ export async function buildImage(): Promise<void> {
   await execOk(join(repository, 'plugin/build/image.sh'), [], { timeoutMs: BUILD_MS });
 }
 
-/** Returns the jobs of a host. They keep their sockets in `folder`, whose path must be short. Call `buildImage` first. */
+/**
+ * Returns the jobs of a host. They keep their sockets in `folder`, whose path must be short. Call
+ * `buildImage` first.
+ */
 export function createImageJobs(folder: string): Jobs {
   const empty = join(folder, 'container');
   mkdirSync(empty, { recursive: true });

@@ -1,4 +1,6 @@
-/** The rows of test/unit/operations/interruptions.test.ts. Each service has its own in its folder of tests. */
+/**
+ * The rows of test/unit/operations/interruptions.test.ts. Each service has its own in its folder of tests.
+ */
 import type { ContainerSpec } from '../../src/docker/shapes.js';
 import type { Node } from '../fakes/services/snapshots/snapshot-cluster.js';
 import type { UndoCluster } from '../fakes/services/snapshots/undo-cluster.js';
@@ -22,13 +24,19 @@ export interface Scene {
   readonly hosts: readonly [SceneHost, ...SceneHost[]];
   /** Does what the command does to begin the operation. */
   begin(): Promise<unknown>;
-  /** Returns null if a container may start with the data that it would get now, or else what is wrong with that. */
+  /**
+   * Returns null if a container may start with the data that it would get now, or else what is wrong with
+   * that.
+   */
   findDamage(container: string, host: VolumeHost): Promise<string | null>;
   /** Does what the result of an operation that has not succeeded tells its user to do. */
   followAdvice?(result: string): Promise<unknown>;
 }
 
-/** Gives a container all that a prune can take: a network, a local volume, and an image that nothing else uses. */
+/**
+ * Gives a container all that a prune can take: a network, a local volume, and an image that nothing else
+ * uses.
+ */
 export async function prunableSpec(
   { engine }: VolumeHost,
   Labels: Record<string, string> = {},

@@ -16,7 +16,8 @@ export interface RunningKeeper {
 }
 
 /**
- * Fills a folder like the one in the image, with the scripts of the keeper and openebs-mounter, and puts it on the PATH.
+ * Fills a folder like the one in the image, with the scripts of the keeper and openebs-mounter, and puts it
+ * on the PATH.
  * @param isMeasured takes the program of the build, because sanitizers make it slow
  */
 export async function provideKeeperPrograms(programs: string, isMeasured = false): Promise<void> {

@@ -1,18 +1,21 @@
 /**
- * The disk of a lab host: an ext4 of its own for /var/lib, which loses at a power failure what nobody has synced. It is mounted
- * on this machine, so tests can read and change its files, also while the host is off.
+ * The disk of a lab host: an ext4 of its own for /var/lib, which loses at a power failure what nobody has
+ * synced. It is mounted on this machine, so tests can read and change its files, also while the host is off.
  */
 import { globSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { exec, execOk, waitFor } from './exec.js';
 import { DISK_IMAGE } from './lab-leftovers.js';
 
-/** LAB_DISK=machine: a plain directory on this machine's disk, to measure speed. It loses nothing at a power failure. */
+/**
+ * LAB_DISK=machine: a plain directory on this machine's disk, to measure speed. It loses nothing at a power
+ * failure.
+ */
 const isPlain = process.env['LAB_DISK'] === 'machine';
 
 /**
- * A sync only has to reach the loop device: the page cache of this machine survives the power failure of a lab host. So no flushes
- * (nobarrier), which would make each host wait for the writes of all others.
+ * A sync only has to reach the loop device: the page cache of this machine survives the power failure of a
+ * lab host. So no flushes (nobarrier), which would make each host wait for the writes of all others.
  */
 const MOUNT_OPTIONS = 'loop,nobarrier,discard,noinit_itable';
 
@@ -45,8 +48,8 @@ export class LabDisk {
   }
 
   /**
-   * Drops what was not synced, and lets all further writes fail. Keeps the files of the engine: Docker does not sync new images
-   * and containers, so it could not start those that a test has created a moment ago.
+   * Drops what was not synced, and lets all further writes fail. Keeps the files of the engine: Docker does
+   * not sync new images and containers, so it could not start those that a test has created a moment ago.
    */
   async losePower(dataRoot: string): Promise<void> {
     if (isPlain) return;
@@ -70,7 +73,8 @@ export class LabDisk {
   async unmount(): Promise<void> {
     if (isPlain) return;
     if ((await exec('umount', ['--lazy', this.#directory])).code !== 0) return;
-    // Hosts that have started meanwhile have a copy of the mount. The kernel removes these with their mountpoint.
+    // Hosts that have started meanwhile have a copy of the mount. The kernel removes these with their
+    // mountpoint.
     rmdirSync(this.#directory);
     mkdirSync(this.#directory);
   }
@@ -79,7 +83,10 @@ export class LabDisk {
     await execOk('mount', ['-t', 'ext4', '-o', MOUNT_OPTIONS, this.#image, this.#directory]);
   }
 
-  /** All lab hosts have the boot ID of this machine. Targets and initiators note it, to find out that their host has restarted. */
+  /**
+   * All lab hosts have the boot ID of this machine. Targets and initiators note it, to find out that their
+   * host has restarted.
+   */
   forgetBoot(): void {
     const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
     for (const note of globSync(join(this.#directory, 'openebs/containers/*/{served,device}')))

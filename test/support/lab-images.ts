@@ -1,6 +1,7 @@
 /**
- * Creates images for test containers from programs of this machine, so that no registry is needed. `lab` contains a shell,
- * common tools and fio. `lab-content` also has files in /data, which it declares as a volume.
+ * Creates images for test containers from programs of this machine, so that no registry is needed. `lab`
+ * contains a shell, common tools and fio. `lab-content` also has files in /data, which it declares as a
+ * volume.
  */
 import { existsSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -98,8 +99,8 @@ async function writeRootTar(tar: string, work: string): Promise<void> {
     root,
   ]);
   for (const file of await fileClosure()) {
-    // `cp` writes through the image's links, such as /lib -> usr/lib, so the machine may have another layout. If the source is
-    // a link, it copies the file behind it.
+    // `cp` writes through the image's links, such as /lib -> usr/lib, so the machine may have another layout.
+    // If the source is a link, it copies the file behind it.
     await execOk('sh', [
       '-ec',
       'mkdir -p "$1$(dirname "$2")" && cp -L "$3" "$1$2"',

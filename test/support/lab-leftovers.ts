@@ -1,13 +1,15 @@
 /**
- * Finds and removes what a lab host leaves behind after all its processes are dead: its directory, its disk, its cgroups, and the loop
- * devices of its containers, which belong to the machine and not to a namespace.
+ * Finds and removes what a lab host leaves behind after all its processes are dead: its directory, its disk,
+ * its cgroups, and the loop devices of its containers, which belong to the machine and not to a namespace.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { exec } from './exec.js';
 
-/** On a real disk, because a tmpfs does not support an engine's overlay file systems and 2 TiB sparse files. */
+/**
+ * On a real disk, because a tmpfs does not support an engine's overlay file systems and 2 TiB sparse files.
+ */
 export const labRoot = '/var/tmp/openebs-lab';
 /** In the directory of each host: the file of its disk (lab-disk.ts), which is mounted at `lib`. */
 export const DISK_IMAGE = 'lib.img';
@@ -54,7 +56,10 @@ export function processesOf(init: number): number[] {
   return pids().filter((pid) => namespaceOf(pid, 'pid') === own);
 }
 
-/** Returns `major:minor` of each file system that one of the processes has mounted. `fuseOnly`: only FUSE file systems. */
+/**
+ * Returns `major:minor` of each file system that one of the processes has mounted. `fuseOnly`: only FUSE file
+ * systems.
+ */
 function mountedDevices(of: readonly number[], fuseOnly: boolean): Set<string> {
   const devices = new Set<string>();
   const seen = new Set<string>();
@@ -96,8 +101,8 @@ async function loops(): Promise<Loop[]> {
 }
 
 /**
- * Checks by inode whether the loop device's file is in the directory. The path that the kernel reports is valid on the host
- * only.
+ * Checks by inode whether the loop device's file is in the directory. The path that the kernel reports is
+ * valid on the host only.
  */
 async function isInDirectory(dir: string, loop: Loop): Promise<boolean> {
   const device = statSync(dir, { bigint: true }).dev;
@@ -107,7 +112,10 @@ async function isInDirectory(dir: string, loop: Loop): Promise<boolean> {
   return found.stdout !== '';
 }
 
-/** Lists the loop devices whose backing file is in a FUSE file system or in the directory of this host, except its disk. */
+/**
+ * Lists the loop devices whose backing file is in a FUSE file system or in the directory of this host, except
+ * its disk.
+ */
 export async function loopsOf(init: number, dir: string): Promise<Loop[]> {
   const devices = mountedDevices(processesOf(init), true);
   const own: Loop[] = [];
@@ -123,8 +131,8 @@ export async function loopsOf(init: number, dir: string): Promise<Loop[]> {
 }
 
 /**
- * Detaches the listed devices, except those that have a different backing device by now. The kernel reports no backing device
- * when the FUSE server behind it is dead.
+ * Detaches the listed devices, except those that have a different backing device by now. The kernel reports
+ * no backing device when the FUSE server behind it is dead.
  */
 export async function detachLoops(listed: readonly Loop[]): Promise<void> {
   for (const loop of await loops()) {
@@ -133,7 +141,8 @@ export async function detachLoops(listed: readonly Loop[]): Promise<void> {
     );
     if (same) await exec('losetup', ['--detach', loop.name]);
   }
-  // The device of a pool's image refuses discards, also for its next user (plugin/roles/pool.c). The kernel removes none that is in use.
+  // The device of a pool's image refuses discards, also for its next user (plugin/roles/pool.c). The kernel
+  // removes none that is in use.
   const numbers = listed.map(({ name }) => Number(name.replace('/dev/loop', '')));
   const remove = 'open my $control, "+<", "/dev/loop-control"; ioctl $control, 0x4C81, 0 + $_ for @ARGV';
   const ofImages = numbers.filter((number) => number >= 2000).map(String);
@@ -141,8 +150,8 @@ export async function detachLoops(listed: readonly Loop[]): Promise<void> {
 }
 
 /**
- * Lists loop devices that nobody can use any more: no process has mounted them, and no process has mounted the file system of
- * their backing file. Looks only at file systems without a disk, such as FUSE.
+ * Lists loop devices that nobody can use any more: no process has mounted them, and no process has mounted
+ * the file system of their backing file. Looks only at file systems without a disk, such as FUSE.
  */
 async function orphanedLoops(): Promise<Loop[]> {
   const candidates = (await loops()).filter((loop) => loop.backingDevice.startsWith('0:'));
@@ -163,14 +172,17 @@ function removeTree(dir: string): void {
   });
 }
 
-/** Lists the IDs of the plugins that a host's engine has installed. The engine names their cgroups after them. */
+/**
+ * Lists the IDs of the plugins that a host's engine has installed. The engine names their cgroups after them.
+ */
 export function pluginIds(dataRoot: string): string[] {
   const names = attempt(() => readdirSync(join(dataRoot, 'plugins'))) ?? [];
   return names.filter((name) => /^[0-9a-f]{64}$/.test(name));
 }
 
 /**
- * Maps each controller to the cgroup of this process: "memory" -> "/path". The engines of this run create their cgroups there.
+ * Maps each controller to the cgroup of this process: "memory" -> "/path". The engines of this run create
+ * their cgroups there.
  */
 function ownCgroups(): Map<string, string> {
   const lines = (attempt(() => readFileSync('/proc/self/cgroup', 'utf8')) ?? '').split('\n');
@@ -209,14 +221,20 @@ function removeCgroupsOf(stamp: string): void {
   }
 }
 
-/** Removes the directory of a test run whose processes are dead. Synchronous, so that it also works at the exit. */
+/**
+ * Removes the directory of a test run whose processes are dead. Synchronous, so that it also works at the
+ * exit.
+ */
 export function removeRun(run: string): void {
   for (const host of attempt(() => readdirSync(run)) ?? [])
     spawnSync('umount', ['--lazy', join(run, host, 'lib')]);
   rmSync(run, { recursive: true, force: true });
 }
 
-/** Removes what is left of test runs that died without cleaning up. Their processes died with them (see lab.ts). */
+/**
+ * Removes what is left of test runs that died without cleaning up. Their processes died with them (see
+ * lab.ts).
+ */
 export async function sweepDeadRuns(): Promise<void> {
   const dead = (attempt(() => readdirSync(labRoot)) ?? []).filter((stamp) => !runIsAlive(stamp));
   for (const stamp of dead) {

@@ -1,7 +1,8 @@
 /**
- * The initial data of a lab host's engine: images and the installed plugin. `docker import` and `docker plugin install` are
- * slow. Each runs once, on a temporary host, and build/cache keeps the resulting /var/lib/docker under a hash of the inputs.
- * Each new host starts with a copy. The plugin is installed as users install it: from a registry, under the alias `openebs`.
+ * The initial data of a lab host's engine: images and the installed plugin. `docker import` and `docker
+ * plugin install` are slow. Each runs once, on a temporary host, and build/cache keeps the resulting
+ * /var/lib/docker under a hash of the inputs. Each new host starts with a copy. The plugin is installed as
+ * users install it: from a registry, under the alias `openebs`.
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -19,7 +20,10 @@ export const repository = resolve(import.meta.dirname, '../..');
 /** The built plugin that is tested. PLUGIN_FOLDER selects another build, for example to compare two. */
 export const pluginFolder = process.env['PLUGIN_FOLDER'] ?? join(repository, 'build/plugin');
 
-/** Folder with the unpacked packages of another engine (see lab.ts). Each engine has its own entries in the cache. */
+/**
+ * Folder with the unpacked packages of another engine (see lab.ts). Each engine has its own entries in the
+ * cache.
+ */
 export const engineFolder = process.env['LAB_ENGINE'];
 const kindPrefix = engineFolder === undefined ? '' : `${basename(engineFolder)}-`;
 
@@ -48,8 +52,8 @@ export const registryPort = 5000;
 export const registryName = `127.0.0.1:${String(registryPort)}/openebs:test`;
 
 /**
- * Starts Debian's docker-registry on the host's loopback address, where engines accept it without TLS. Hosts can share
- * `storage`.
+ * Starts Debian's docker-registry on the host's loopback address, where engines accept it without TLS. Hosts
+ * can share `storage`.
  * @param more settings of the registry
  */
 export async function startRegistry(host: LabHost, storage: string, more: object = {}): Promise<LabProcess> {
@@ -76,7 +80,9 @@ export async function installFromRegistry(host: LabHost, ...settings: string[]):
   await host.ok('plugin', 'install', ...how, registryName, ...settings);
 }
 
-/** Creates the images of test containers, as engine data. `own`: also the one that the plugin would import. */
+/**
+ * Creates the images of test containers, as engine data. `own`: also the one that the plugin would import.
+ */
 async function makeImages(folder: string, options: SeedOptions, own: PackedImage | null): Promise<void> {
   const host = await options.startBare('seed');
   try {
@@ -100,7 +106,10 @@ async function packPlugin(scratch: string): Promise<string> {
   return packed;
 }
 
-/** Puts a packed plugin into the host's registry, by default as `registryName`. `make push` would compress it again, for half a minute. */
+/**
+ * Puts a packed plugin into the host's registry, by default as `registryName`. `make push` would compress it
+ * again, for half a minute.
+ */
 export async function upload(host: LabHost, packed: string, tag = 'test'): Promise<void> {
   const url = `http://127.0.0.1:${String(registryPort)}/v2/openebs`;
   const manifestType = 'application/vnd.docker.distribution.manifest.v2+json';
@@ -115,7 +124,9 @@ export async function upload(host: LabHost, packed: string, tag = 'test'): Promi
   await host.shellOk(script, { timeoutMs: 300_000 });
 }
 
-/** Creates a registry with the built plugin, and the engine data of a host that installed the plugin from it. */
+/**
+ * Creates a registry with the built plugin, and the engine data of a host that installed the plugin from it.
+ */
 async function makePlugin(folder: string, options: SeedOptions): Promise<void> {
   const host = await options.startBare('seed');
   try {
@@ -164,9 +175,9 @@ export async function seedEngineData(target: string, options: SeedOptions): Prom
 }
 
 /**
- * Gives each copied plugin a new ID. An engine names a plugin's cgroup after the plugin's ID, and all hosts share the kernel's
- * cgroups. Hosts with the same ID would share one cgroup, and newer engines could not stop the plugin on one host while it runs
- * on another.
+ * Gives each copied plugin a new ID. An engine names a plugin's cgroup after the plugin's ID, and all hosts
+ * share the kernel's cgroups. Hosts with the same ID would share one cgroup, and newer engines could not stop
+ * the plugin on one host while it runs on another.
  */
 function replacePluginIds(plugins: string): void {
   for (const id of readdirSync(plugins).filter((name) => /^[0-9a-f]{64}$/.test(name))) {

@@ -1,23 +1,25 @@
 /**
  * Lab hosts: separate Docker hosts on this machine, for tests.
  *
- * A lab host is one process tree with its own pid, mount, network and UTS namespaces. Its /var/lib, /run, /usr/local/lib and /etc/docker are
- * folders in one directory on disk, so its engine has its own data, sockets and identity and never touches the machine's
- * engine. Hosts share only the kernel: loop devices, cgroups and the clock.
+ * A lab host is one process tree with its own pid, mount, network and UTS namespaces. Its /var/lib, /run,
+ * /usr/local/lib and /etc/docker are folders in one directory on disk, so its engine has its own data,
+ * sockets and identity and never touches the machine's engine. Hosts share only the kernel: loop devices,
+ * cgroups and the clock.
  *
- * The namespaces are anonymous and exist as long as one process, the host's init. This makes cleanup reliable: when init is
- * killed, the kernel kills every process of the host (engine, containerd, shims, containers and their children), and then
- * removes its mounts and network interfaces. The kernel also kills init when the process that started it dies (parent death
- * signal), so a killed test run leaves no process, mount or interface behind. The directory, loop devices and empty cgroups can
- * remain. The next run removes them (lab-leftovers.ts): the directory's name contains the pid and start time of its run, which
- * show that the run is dead.
+ * The namespaces are anonymous and exist as long as one process, the host's init. This makes cleanup
+ * reliable: when init is killed, the kernel kills every process of the host (engine, containerd, shims,
+ * containers and their children), and then removes its mounts and network interfaces. The kernel also kills
+ * init when the process that started it dies (parent death signal), so a killed test run leaves no process,
+ * mount or interface behind. The directory, loop devices and empty cgroups can remain. The next run removes
+ * them (lab-leftovers.ts): the directory's name contains the pid and start time of its run, which show that
+ * the run is dead.
  *
- * The hosts of one run are connected to one bridge in a network namespace of its own: the machine's own network shows nothing
- * of the lab. `cut` takes the host's port of the bridge down.
+ * The hosts of one run are connected to one bridge in a network namespace of its own: the machine's own
+ * network shows nothing of the lab. `cut` takes the host's port of the bridge down.
  *
- * A host is like one with systemd and Docker's defaults: `/` is shared before the engine starts, and /var/lib/docker is a plain
- * directory. A reboot is a power failure: it cuts the network, drops what was not synced (lab-disk.ts), kills init, empties /run,
- * and starts a new init on the same directories.
+ * A host is like one with systemd and Docker's defaults: `/` is shared before the engine starts, and
+ * /var/lib/docker is a plain directory. A reboot is a power failure: it cuts the network, drops what was not
+ * synced (lab-disk.ts), kills init, empties /run, and starts a new init on the same directories.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
@@ -44,7 +46,10 @@ import { signalAll } from './suspension.js';
 // Commands on a lab host use its own engine, whatever the machine uses.
 delete process.env['DOCKER_HOST'];
 process.env['DOCKER_CONTEXT'] = 'default';
-/** The environment for a Node program that downloads something. A proxy can have its own certificate authority. */
+/**
+ * The environment for a Node program that downloads something. A proxy can have its own certificate
+ * authority.
+ */
 export const DOWNLOAD_ENV = { NODE_EXTRA_CA_CERTS: process.env['NODE_EXTRA_CA_CERTS'] ?? '' };
 // Lab hosts call no server of the internet, and Node would parse these certificates at each start.
 delete process.env['NODE_EXTRA_CA_CERTS'];
@@ -52,7 +57,10 @@ delete process.env['NODE_EXTRA_CA_CERTS'];
 export interface LabOptions {
   readonly name?: string;
   readonly engineArgs?: readonly string[];
-  /** Folder in the host's directory for the engine's data-root, as a file system of its own outside of /var/lib. */
+  /**
+   * Folder in the host's directory for the engine's data-root, as a file system of its own outside of
+   * /var/lib.
+   */
   readonly dataRoot?: string;
   /** As without systemd: the host's mounts are private, so later ones reach no container or plugin. */
   readonly hasPrivateMounts?: boolean;
@@ -80,7 +88,10 @@ export interface LabHost {
   /** The host's root directory, as a path on this machine. Valid while the host is up. */
   readonly root: string;
   docker(...args: string[]): Promise<Result>;
-  /** Like `docker`, but returns the trimmed standard output, and throws with the whole output if the command fails. */
+  /**
+   * Like `docker`, but returns the trimmed standard output, and throws with the whole output if the command
+   * fails.
+   */
   ok(...args: string[]): Promise<string>;
   /** Runs Docker Compose in `cwd`, in the version that the machine has (2 or 1). */
   compose(cwd: string, ...args: string[]): Promise<Result>;
@@ -118,25 +129,28 @@ export interface LabProcess {
 }
 
 /**
- * Arguments for the engine of every host. LAB_ENGINE (lab-seed.ts) selects another engine: a folder of unpacked packages
- * (plugin/dev/engine-folder.sh). Every host mounts the folder's /usr over the machine's, with its containerd, runc and libraries.
+ * Arguments for the engine of every host. LAB_ENGINE (lab-seed.ts) selects another engine: a folder of
+ * unpacked packages (plugin/dev/engine-folder.sh). Every host mounts the folder's /usr over the machine's,
+ * with its containerd, runc and libraries.
  */
 const engineArgs = (process.env['LAB_ENGINE_ARGS'] ?? '').split(' ').filter((arg) => arg !== '');
 /**
- * True if all engines run with live-restore. The few tests for engines without it are then skipped or expect something else.
+ * True if all engines run with live-restore. The few tests for engines without it are then skipped or expect
+ * something else.
  */
 export const liveRestore = engineArgs.includes('--live-restore');
 
 /**
- * An engine that is killed while it starts the plugin can panic at its next start, because it calls a plugin that it could not
- * enable (20.10). systemd starts such an engine again (Restart=always in docker.service), and so does the lab.
+ * An engine that is killed while it starts the plugin can panic at its next start, because it calls a plugin
+ * that it could not enable (20.10). systemd starts such an engine again (Restart=always in docker.service),
+ * and so does the lab.
  */
 const GO_PANIC = 2;
 const ENGINE_STARTS = 3;
 
 /**
- * A new mount namespace starts with copies of all mounts of the machine. The mounts of the machine's own engine and plugin
- * would be visible on the host, and would stay busy until the host stops.
+ * A new mount namespace starts with copies of all mounts of the machine. The mounts of the machine's own
+ * engine and plugin would be visible on the host, and would stay busy until the host stops.
  */
 const dropMachineMounts = `
   for place in $(cut -d' ' -f5 /proc/self/mountinfo); do
@@ -177,7 +191,8 @@ async function createSwitch(): Promise<Switch> {
   mkdirSync(runDir, { recursive: true });
   mkdirSync('/etc/docker', { recursive: true }); // mount point for the folder of each host
   const script =
-    // Without a MAC address of its own, a bridge takes that of a port. Its servers would then be unreachable when that host goes.
+    // Without a MAC address of its own, a bridge takes that of a port. Its servers would then be unreachable
+    // when that host goes.
     'ip link set lo up && ip link add br0 address 02:00:0a:63:00:fe type bridge && ip addr add 10.99.0.254/24 dev br0 && ' +
     'ip link set br0 up && exec sleep infinity';
   const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'unshare', '--net', 'sh', '-c', script], {
@@ -200,7 +215,10 @@ async function createSwitch(): Promise<Switch> {
   return { pid };
 }
 
-/** What a server needs to run beside the hosts: the network namespace of the bridge `br0`, and a directory that ends with the run. */
+/**
+ * What a server needs to run beside the hosts: the network namespace of the bridge `br0`, and a directory
+ * that ends with the run.
+ */
 export async function labPlace(): Promise<{ readonly network: string; readonly dir: string }> {
   prepared ??= createSwitch();
   return { network: `/proc/${String((await prepared).pid)}/ns/net`, dir: runDir };
@@ -353,7 +371,8 @@ class Host implements LabHost {
       'name',
       this.port,
     ];
-    // After `powerOff` the kernel removes the host's network namespace with a delay: the old port may still exist.
+    // After `powerOff` the kernel removes the host's network namespace with a delay: the old port may still
+    // exist.
     await exec('nsenter', [...inLan.slice(1), 'link', 'del', this.port]);
     const steps = [
       [...inLan, ...pair],
@@ -403,7 +422,8 @@ class Host implements LabHost {
       ...(this.options.engineArgs ?? []),
     ];
     const out = openSync(this.logFile, 'a');
-    // In its own session the engine gets no Ctrl+C from the terminal. The test run gets it, and stops the host.
+    // In its own session the engine gets no Ctrl+C from the terminal. The test run gets it, and stops the
+    // host.
     const engine = spawn('nsenter', [...this.enter(), 'dockerd', ...args], {
       stdio: ['ignore', out, out],
       detached: true,
@@ -417,7 +437,8 @@ class Host implements LabHost {
 
   signalEngine(signal: 'SIGSTOP' | 'SIGCONT'): void {
     if (this.engineGroup === undefined) throw new Error(`${this.name} has no engine: start it first`);
-    // nsenter stops itself when its child is stopped, so it needs a SIGCONT too. After a SIGSTOP of its own, it could stop a second time.
+    // nsenter stops itself when its child is stopped, so it needs a SIGCONT too. After a SIGSTOP of its own,
+    // it could stop a second time.
     const group = String(this.engineGroup);
     const engine = readFileSync(`/proc/${group}/task/${group}/children`, 'utf8');
     process.kill(signal === 'SIGSTOP' ? parseInt(engine, 10) : -this.engineGroup, signal);

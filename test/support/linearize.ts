@@ -1,6 +1,7 @@
 /**
- * Checks linearizability: some order of all calls must explain their outcomes, and each call must take effect at one moment
- * between its begin and its end. Uses the algorithm of Wing and Gong, and skips states that it has already visited.
+ * Checks linearizability: some order of all calls must explain their outcomes, and each call must take effect
+ * at one moment between its begin and its end. Uses the algorithm of Wing and Gong, and skips states that it
+ * has already visited.
  */
 export interface TimedCall {
   readonly begin: number;
@@ -15,14 +16,16 @@ export interface Model<Call, State> {
   after(state: State, call: Call): State | undefined;
   /** True if a call with this outcome never changes the state: a read, or a failed call. */
   isRead(call: Call): boolean;
-  /** Returns states that calls outside the list can cause: calls that got no answer and began before `until`. */
+  /**
+   * Returns states that calls outside the list can cause: calls that got no answer and began before `until`.
+   */
   unseen?(state: State, next: readonly Call[], until: number): readonly State[];
   describe(call: Call): string;
 }
 
 /**
- * The first part of an order. It contains all calls before index `from` and the later ones in `done`; calls are sorted by their
- * begin.
+ * The first part of an order. It contains all calls before index `from` and the later ones in `done`; calls
+ * are sorted by their begin.
  */
 interface Progress<State> {
   readonly from: number;
@@ -35,8 +38,8 @@ const MAX_STEPS = 1_000_000;
 const AROUND = 12;
 
 /**
- * Returns null if an order explains the calls. Otherwise describes the calls around the end of the longest order that was
- * found.
+ * Returns null if an order explains the calls. Otherwise describes the calls around the end of the longest
+ * order that was found.
  */
 export function unexplained<Call extends TimedCall, State>(
   all: readonly Call[],

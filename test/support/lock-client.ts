@@ -1,7 +1,7 @@
 /**
- * Takes the manager's lock (src/cluster/members/manager.ts) again and again, and writes with it. It uses a prefix of its
- * own, so it does not disturb the cluster's manager. It ignores the loss of its lease, like a process that is suspended: its
- * writes must then be rejected.
+ * Takes the manager's lock (src/cluster/members/manager.ts) again and again, and writes with it. It uses a
+ * prefix of its own, so it does not disturb the cluster's manager. It ignores the loss of its lease, like a
+ * process that is suspended: its writes must then be rejected.
  *
  * Arguments: name, prefix of its keys, folder with the certificates, and the URLs of etcd.
  */
@@ -12,7 +12,8 @@ import { connectToOwn } from './own-client.js';
 import { say } from './say.js';
 
 /**
- * The line that this program prints for each write. `begin` is in microseconds of the kernel's clock, which all hosts share.
+ * The line that this program prints for each write. `begin` is in microseconds of the kernel's clock, which
+ * all hosts share.
  */
 export interface LockLine {
   readonly pid: number;

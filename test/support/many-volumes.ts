@@ -2,7 +2,10 @@
 import type { LabHost } from './lab.js';
 import { repository } from './lab-seed.js';
 
-/** Adds `many-0` and so on, as copies of the record of `model`. They have no data, so `node` must be no running host. */
+/**
+ * Adds `many-0` and so on, as copies of the record of `model`. They have no data, so `node` must be no
+ * running host.
+ */
 export async function addManyVolumes(
   host: LabHost,
   model: string,

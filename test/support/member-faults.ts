@@ -57,8 +57,8 @@ export const paused: MemberFault = {
 };
 
 /**
- * Uses netem if the kernel has it. Otherwise it limits the rate and drops random packets, which most kernels that run Docker
- * can do.
+ * Uses netem if the kernel has it. Otherwise it limits the rate and drops random packets, which most kernels
+ * that run Docker can do.
  */
 export const slowLink: MemberFault = {
   name: 'slow link that loses packets',
@@ -139,8 +139,8 @@ export interface LeaderFaultOptions {
 }
 
 /**
- * Causes the fault on the leader's host. Checks that the clients of the other voters can write during the fault, and all
- * clients after it.
+ * Causes the fault on the leader's host. Checks that the clients of the other voters can write during the
+ * fault, and all clients after it.
  */
 export async function testFaultOnLeader(fault: MemberFault, meeting: LeaderFaultOptions): Promise<void> {
   const { voters, watcher, register, leastMs } = meeting;

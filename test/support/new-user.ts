@@ -15,7 +15,10 @@ export const DOCKER_ALONE = `
 /** Installs the plugin from the host's registry. Settings can follow. */
 export const INSTALL = `docker plugin install --alias openebs --grant-all-permissions ${registryName}`;
 
-/** Runs a script as root. It has a configuration of its own, because the host shares the home directory of this machine. */
+/**
+ * Runs a script as root. It has a configuration of its own, because the host shares the home directory of
+ * this machine.
+ */
 export function type(host: LabHost, script: string, input = ''): Promise<Result> {
   return host.shell(`export DOCKER_CONFIG=/run/docker-config; ${script}`, { timeoutMs: 400_000, input });
 }

@@ -1,7 +1,8 @@
 /**
- * Writes numbered keys to etcd one after the other with the plugin's own client, and pauses for 20 ms after each. It prints
- * `ack NUMBER MS` after each write, with the time that it took, or `fail NUMBER REASON` before it retries the same number.
- * Arguments: directory of the host's certificates, prefix of the keys, endpoints.
+ * Writes numbered keys to etcd one after the other with the plugin's own client, and pauses for 20 ms after
+ * each. It prints `ack NUMBER MS` after each write, with the time that it took, or `fail NUMBER REASON`
+ * before it retries the same number. Arguments: directory of the host's certificates, prefix of the keys,
+ * endpoints.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { connectToOwn } from './own-client.js';

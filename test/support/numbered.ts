@@ -8,8 +8,8 @@ export interface NumberedWrites {
   /** Waits for more acknowledged writes (default 20). */
   waitForWrites(more?: number): Promise<void>;
   /**
-   * Stops writing and checks that no write has failed and all acknowledged keys exist. Returns how many there are, and how long
-   * the slowest took.
+   * Stops writing and checks that no write has failed and all acknowledged keys exist. Returns how many there
+   * are, and how long the slowest took.
    */
   finish(): Promise<{ readonly count: number; readonly slowestMs: number }>;
 }

@@ -7,7 +7,10 @@ import { createLog } from '../../src/log.js';
 import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import type { State } from '../../src/cluster/state/state.js';
 
-/** Like the plugin, the client uses new certificates as soon as they are written. It does not keep the process alive. */
+/**
+ * Like the plugin, the client uses new certificates as soon as they are written. It does not keep the process
+ * alive.
+ */
 export function connectToOwn(
   name: string,
   certificates: string,

@@ -1,4 +1,7 @@
-/** Runs a script in a kernel of its own, for capabilities that a test machine may lack. Debian has that kernel only for x86-64. */
+/**
+ * Runs a script in a kernel of its own, for capabilities that a test machine may lack. Debian has that kernel
+ * only for x86-64.
+ */
 import { join } from 'node:path';
 import { exec, execOk } from './exec.js';
 
@@ -13,7 +16,10 @@ interface OwnKernel {
   readonly timeoutMs?: number;
 }
 
-/** Boots User-Mode Linux with the files of this machine as its read-only root, and returns the output of its console. */
+/**
+ * Boots User-Mode Linux with the files of this machine as its read-only root, and returns the output of its
+ * console.
+ */
 export async function runOwnKernel({
   directory,
   memoryMib,

@@ -34,8 +34,8 @@ export async function countTransactions(host: LabHost, name: string): Promise<nu
 }
 
 /**
- * Returns the sums that TPC-B requires to be equal: those of the accounts, tellers, branches and the history. Run pgbench with `-n`,
- * or it empties the history.
+ * Returns the sums that TPC-B requires to be equal: those of the accounts, tellers, branches and the history.
+ * Run pgbench with `-n`, or it empties the history.
  * @throws if a table or an index is damaged
  */
 export async function checkedBalances(host: LabHost, name: string): Promise<string[]> {

@@ -1,6 +1,7 @@
 /**
- * Creates a later version of the built plugin, to test upgrades. It has another version number, also in its command, another data-plane image, and
- * an additional line in the specs of role containers. A cached registry contains both versions.
+ * Creates a later version of the built plugin, to test upgrades. It has another version number, also in its
+ * command, another data-plane image, and an additional line in the specs of role containers. A cached
+ * registry contains both versions.
  */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -54,7 +55,10 @@ export function laterArchive(): Promise<string> {
   return packLater('lab-later-packed', () => Promise.resolve());
 }
 
-/** Like `laterArchive`, with a later Ceph client: the file `laterCephFile` in the parent of the returned folder. */
+/**
+ * Like `laterArchive`, with a later Ceph client: the file `laterCephFile` in the parent of the returned
+ * folder.
+ */
 export async function laterArchiveWithCeph(): Promise<string> {
   await buildCephClient();
   return packLater('lab-ceph-later', async (app, folder) => {

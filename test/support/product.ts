@@ -1,6 +1,6 @@
 /**
- * Uses the product on a lab host as a user does: installs the plugin, creates and mounts volumes, reads records, finds
- * leftovers.
+ * Uses the product on a lab host as a user does: installs the plugin, creates and mounts volumes, reads
+ * records, finds leftovers.
  */
 import { closeSync, existsSync, lstatSync, openSync, readdirSync } from 'node:fs';
 import { request } from 'node:http';
@@ -14,20 +14,26 @@ import { type LabHost, type LabOptions, startLabHost } from './lab.js';
 import { pluginIds } from './lab-leftovers.js';
 import { installFromRegistry, registryStorage, startRegistry } from './lab-seed.js';
 
-/** The setting for tests which check that a removed volume leaves nothing behind, or that its pool has the space back. */
+/**
+ * The setting for tests which check that a removed volume leaves nothing behind, or that its pool has the
+ * space back.
+ */
 export const NO_TRASH = { TRASH_KEEP: '0' } as const;
 
 export interface InstallOptions {
   /** `copy`: a copy of an earlier installation on another host. `registry`: `docker plugin install`. */
   readonly from?: 'copy' | 'registry';
   readonly settings?: Readonly<Record<string, string>>;
-  /** Returns as soon as the plugin is enabled. For tests of its first start, and of a plugin that cannot start. */
+  /**
+   * Returns as soon as the plugin is enabled. For tests of its first start, and of a plugin that cannot
+   * start.
+   */
   readonly skipsWait?: boolean;
 }
 
 /**
- * Installs and enables the plugin, and waits until it is usable, as install.sh does. `copy` needs a host that was started with
- * `plugin: true`.
+ * Installs and enables the plugin, and waits until it is usable, as install.sh does. `copy` needs a host that
+ * was started with `plugin: true`.
  */
 export async function installPlugin(host: LabHost, options: InstallOptions = {}): Promise<void> {
   const settings = Object.entries(options.settings ?? {}).map(([name, value]) => `${name}=${value}`);
@@ -124,7 +130,10 @@ export async function runOn(host: LabHost, volume: string, script: string): Prom
   );
 }
 
-/** Like `runOn`, but retries while another host has the volume. After a fault, that host releases it only with its timer. */
+/**
+ * Like `runOn`, but retries while another host has the volume. After a fault, that host releases it only with
+ * its timer.
+ */
 export async function runOnceReleased(host: LabHost, volume: string, script: string): Promise<string> {
   const run = async () => {
     const result = await tryOn(host, volume, script);
@@ -164,8 +173,9 @@ export interface RecordEntry {
 }
 
 /**
- * Sends one HTTP request to a unix socket and returns status and body. It names the socket through a file descriptor of its
- * directory, because a socket's path can have at most 107 bytes and the paths of lab hosts are longer.
+ * Sends one HTTP request to a unix socket and returns status and body. It names the socket through a file
+ * descriptor of its directory, because a socket's path can have at most 107 bytes and the paths of lab hosts
+ * are longer.
  */
 export function exchange(
   socketPath: string,
@@ -176,7 +186,8 @@ export function exchange(
   const directory = openSync(dirname(socketPath), 'r');
   const near = `/proc/self/fd/${String(directory)}/${basename(socketPath)}`;
   return new Promise<[number, string]>((resolve, reject) => {
-    // An agent would reuse a connection with the same path, but this /proc path can later belong to another host.
+    // An agent would reuse a connection with the same path, but this /proc path can later belong to another
+    // host.
     const call = request({ socketPath: near, path, method, timeout: 60_000, agent: false }, (answer) => {
       let text = '';
       answer.setEncoding('utf8').on('data', (part: string) => (text += part));
@@ -226,16 +237,17 @@ export async function listeningPorts(host: LabHost): Promise<string[]> {
 }
 
 /**
- * Keys that change independently of volumes: the registrator's, those about containers, and the state of the certificate authority, which a host writes
- * some seconds after its first start.
+ * Keys that change independently of volumes: the registrator's, those about containers, and the state of the
+ * certificate authority, which a host writes some seconds after its first start.
  */
 export const volumeIndependentKeys =
   /^\/openebs\/(events|registry|objects|services|vsms|authority|inventory)\b/;
 
 /**
- * Lists the mounts in the plugin's directory as the engine sees them: `ID: ext4` for each mount (several if they are stacked),
- * and `ID` for each mount point. Leaves out the probe (src/dataplane/mounts/mount-check.ts), which exists only while the plugin
- * starts, and the two folders for the other mounts of all volumes.
+ * Lists the mounts in the plugin's directory as the engine sees them: `ID: ext4` for each mount (several if
+ * they are stacked), and `ID` for each mount point. Leaves out the probe
+ * (src/dataplane/mounts/mount-check.ts), which exists only while the plugin starts, and the two folders for
+ * the other mounts of all volumes.
  */
 async function mountsOf(host: LabHost): Promise<string[]> {
   const all = parseMountInfo(await host.shellOk('cat /proc/self/mountinfo'));
@@ -245,8 +257,8 @@ async function mountsOf(host: LabHost): Promise<string[]> {
     const isVisible = all.some((one) => one.id === parent && one.mountpoint.includes('/propagated-mount'));
     return name === undefined || !isVisible ? [] : [`${name}: ${type}`];
   });
-  // Reads the directories from outside the lab host, where no volume is mounted on them. So a dead device cannot block this
-  // call.
+  // Reads the directories from outside the lab host, where no volume is mounted on them. So a dead device
+  // cannot block this call.
   const directories = pluginIds(host.dataRoot).flatMap((id) => {
     const tree = join(host.dataRoot, 'plugins', id, 'propagated-mount');
     return existsSync(tree) ? readdirSync(tree).filter((name) => !isGuarded(join(tree, name))) : [];
@@ -268,9 +280,13 @@ function linesOf(text: string): string[] {
     .sort();
 }
 
-/** Lists the files in the plugin's state directory, without those of etcd. Retries while a file is being written (`.tmp`). */
+/**
+ * Lists the files in the plugin's state directory, without those of etcd. Retries while a file is being
+ * written (`.tmp`).
+ */
 async function filesOf(host: LabHost): Promise<string[]> {
-  // State backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about pools.
+  // State backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about
+  // pools.
   const find =
     'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./state-backups -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
   let files: string[] = [];
@@ -284,7 +300,10 @@ async function filesOf(host: LabHost): Promise<string[]> {
   return files.filter((name) => !changing.test(name));
 }
 
-/** Collects everything that a volume can leave behind. Leaves out what changes by itself: etcd's files, registrations, and whether VSMs sleep. */
+/**
+ * Collects everything that a volume can leave behind. Leaves out what changes by itself: etcd's files,
+ * registrations, and whether VSMs sleep.
+ */
 export async function tracesOf(host: LabHost): Promise<Traces> {
   const state = existsSync(join(host.lib, 'openebs'));
   const names = await host.ok('ps', '-a', '--format', '{{.Names}}');
@@ -350,7 +369,8 @@ export async function startWriter(host: LabHost, name: string, volume: string): 
   };
   const log = (): Promise<Result> => host.docker('logs', '--tail', '60', name);
   const finish = async (): Promise<void> => {
-    await host.docker('exec', name, 'touch', '/tmp/stop'); // if the container has exited, `wait` below reports its code
+    // If the container has exited, `wait` below reports its code.
+    await host.docker('exec', name, 'touch', '/tmp/stop');
     const code = await host.ok('wait', name);
     if (code !== '0')
       throw new Error(failure(`the writer ${name} on ${host.name} (exit code ${code})`, await log()));
@@ -397,7 +417,9 @@ export async function driverSocket(host: LabHost): Promise<string> {
   return join(host.run, 'docker/plugins', id, socket);
 }
 
-/** Calls the volume driver directly. The engine would reject some of the calls before the plugin sees them. */
+/**
+ * Calls the volume driver directly. The engine would reject some of the calls before the plugin sees them.
+ */
 export async function driverCall(
   host: LabHost,
   method: string,
@@ -424,7 +446,10 @@ export async function processesNamed(host: LabHost, ...names: string[]): Promise
     .map((match) => `${match?.[1] ?? ''} ${match?.[2] ?? ''}`);
 }
 
-/** Removes all volumes and all containers except the plugin's, so that a failed test does not make the next one fail. */
+/**
+ * Removes all volumes and all containers except the plugin's, so that a failed test does not make the next
+ * one fail.
+ */
 export async function cleanUp(host: LabHost): Promise<void> {
   const names = (await host.ok('ps', '-a', '--format', '{{.Names}}')).split('\n');
   const users = names.filter((name) => name !== '' && !name.startsWith('openebs-'));
@@ -434,8 +459,8 @@ export async function cleanUp(host: LabHost): Promise<void> {
 }
 
 /**
- * Name of a data-plane container's image. `docker inspect` shows only the ID: the plugin creates containers by ID, as users can
- * give the name to another image.
+ * Name of a data-plane container's image. `docker inspect` shows only the ID: the plugin creates containers
+ * by ID, as users can give the name to another image.
  */
 export async function imageOf(host: LabHost, container: string): Promise<string> {
   const variables = await host.ok('inspect', '--format', '{{join .Config.Env "\\n"}}', container);

@@ -1,5 +1,6 @@
 /**
- * Random choices for tests, with the generator that fast-check uses. The same seed gives the same choices in the same order.
+ * Random choices for tests, with the generator that fast-check uses. The same seed gives the same choices in
+ * the same order.
  */
 import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
 import { uniformInt } from 'pure-rand/distribution/uniformInt';

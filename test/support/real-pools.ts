@@ -68,7 +68,10 @@ export class PoolHost {
     this.#keeper = await startKeeper(this.paths, this.#programs);
   }
 
-  /** Returns the pools of a plugin that has just started. `beforeJob` runs after all checks, just before the keeper gets a job. */
+  /**
+   * Returns the pools of a plugin that has just started. `beforeJob` runs after all checks, just before the
+   * keeper gets a job.
+   */
   startPools(beforeJob?: (job: string) => void): Pools {
     const { mounter } = this;
     const letKeeperWork: PoolPaths['letKeeperWork'] = (job, directory, file) => {

@@ -1,10 +1,11 @@
 /**
- * Reads, writes and swaps one register in etcd with the product's client. It prints a line before and after each call, so that
- * the output also shows unfinished calls if the process is killed. Times are microseconds of the kernel's clock, which all
- * hosts share. After SIGTERM it finishes its current calls and exits.
+ * Reads, writes and swaps one register in etcd with the product's client. It prints a line before and after
+ * each call, so that the output also shows unfinished calls if the process is killed. Times are microseconds
+ * of the kernel's clock, which all hosts share. After SIGTERM it finishes its current calls and exits.
  *
- * Arguments: name, prefix of its keys, folder with the certificates, and the URLs of etcd. The register is `PREFIXregister`.
- * The process has two clients. The second one also stores each of its values below `PREFIXlog/`, in the same transaction.
+ * Arguments: name, prefix of its keys, folder with the certificates, and the URLs of etcd. The register is
+ * `PREFIXregister`. The process has two clients. The second one also stores each of its values below
+ * `PREFIXlog/`, in the same transaction.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { AppError, hasCode } from '../../src/errors.js';
@@ -51,7 +52,8 @@ async function run(client: string, hasLog: boolean): Promise<void> {
   async function put(number: number, expected: Known | null): Promise<void> {
     const value = `${client}-${String(number)}`;
     const kind = expected ? 'swap' : 'write';
-    // Compares sometimes the revision and sometimes the value: after a lost reply, the client can resend only the first kind.
+    // Compares sometimes the revision and sometimes the value: after a lost reply, the client can resend only
+    // the first kind.
     const compare: Comparison[] = expected
       ? [number % 2 === 0 ? { key, modRevision: expected.revision } : { key, value: expected.value }]
       : [];

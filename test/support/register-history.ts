@@ -1,9 +1,10 @@
 /**
- * Checks with linearize.ts that the calls of several clients to one register are linearizable. Each write has a unique value,
- * so a read shows which write it saw.
+ * Checks with linearize.ts that the calls of several clients to one register are linearizable. Each write has
+ * a unique value, so a read shows which write it saw.
  *
- * A call without an answer can take effect at any time after its begin, or never. If a client saw its value, it took effect
- * before that client's call ended. If no client saw its value, it can only explain why a comparison failed.
+ * A call without an answer can take effect at any time after its begin, or never. If a client saw its value,
+ * it took effect before that client's call ended. If no client saw its value, it can only explain why a
+ * comparison failed.
  */
 import { type Model, type TimedCall, unexplained as judge } from './linearize.js';
 
@@ -59,8 +60,8 @@ const modelWith = (lost: readonly RegisterCall[]): Model<RegisterCall, Register>
 });
 
 /**
- * Separates calls that certainly took effect from `lost` ones. A call without an answer took effect if a client saw its value:
- * it then ends, at the latest, when the first of these clients got its answer.
+ * Separates calls that certainly took effect from `lost` ones. A call without an answer took effect if a
+ * client saw its value: it then ends, at the latest, when the first of these clients got its answer.
  */
 function classify(all: readonly RegisterCall[]): { calls: RegisterCall[]; lost: RegisterCall[] } {
   const seenBy = new Map<string, number>();

@@ -1,4 +1,7 @@
-/** Runs clients on the hosts of a cluster. They read and write one key in its etcd, the register. Records what they saw. */
+/**
+ * Runs clients on the hosts of a cluster. They read and write one key in its etcd, the register. Records what
+ * they saw.
+ */
 import { join } from 'node:path';
 import type { RegisterCall } from './register-history.js';
 import type { LabHost, LabProcess } from './lab.js';

@@ -1,4 +1,7 @@
-/** Shared setup for tests of the stand-alone registrator: a Docker engine, etcds, registrators, and comparisons. */
+/**
+ * Shared setup for tests of the stand-alone registrator: a Docker engine, etcds, registrators, and
+ * comparisons.
+ */
 import { afterAll, beforeAll, expect, type TestContext } from 'vitest';
 import type { Random } from './random.js';
 import { type EtcdOptions, startMembers, type TestEtcd } from './etcd.js';
@@ -115,8 +118,8 @@ export function registratorLab(name: string, context = ''): RegistratorLab {
 export const published = (name: string) => ['-p', '80', '-e', `SERVICE_NAME=${name}`];
 
 /**
- * `stop` waits until at least this many commands have succeeded, even on a slow engine. Most commands fail because their
- * container does not exist.
+ * `stop` waits until at least this many commands have succeeded, even on a slow engine. Most commands fail
+ * because their container does not exist.
  */
 const MIN_CHANGES = 3;
 
@@ -199,8 +202,8 @@ export async function findPermanentKeys(etcd: TestEtcd, name: string): Promise<P
 }
 
 /**
- * Checks that none of the keys was ever deleted, not even briefly: a key that is created again has another `created`. Unlike a
- * key's history, this value survives a compaction.
+ * Checks that none of the keys was ever deleted, not even briefly: a key that is created again has another
+ * `created`. Unlike a key's history, this value survives a compaction.
  */
 export async function expectNeverDeleted(etcd: TestEtcd, staying: PermanentKeys): Promise<void> {
   const now = await keysIn(etcd);

@@ -1,6 +1,7 @@
 /**
- * Starts, stops and queries stand-alone registrators as processes of this machine. Independently of the product's code, it also
- * reads the engine's API and etcd (content and history, through the JSON gateway), and computes what should be in etcd.
+ * Starts, stops and queries stand-alone registrators as processes of this machine. Independently of the
+ * product's code, it also reads the engine's API and etcd (content and history, through the JSON gateway),
+ * and computes what should be in etcd.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,7 +15,10 @@ import { freePort } from './free-ports.js';
 
 const program = resolve(import.meta.dirname, '../../src/registrator/standalone/main.ts');
 const node = ['--import', 'tsx', program];
-/** Runs Node so that the process dies with the test run, even if that is killed. The memory limits are those of the image. */
+/**
+ * Runs Node so that the process dies with the test run, even if that is killed. The memory limits are those
+ * of the image.
+ */
 const nodeCommand = [
   '--pdeathsig',
   'KILL',
@@ -25,8 +29,8 @@ const nodeCommand = [
 ];
 
 /**
- * Names and values of settings, such as `LEASE` or `AT_STOP`. The defaults in tests do not depend on this machine's policies,
- * address and ports.
+ * Names and values of settings, such as `LEASE` or `AT_STOP`. The defaults in tests do not depend on this
+ * machine's policies, address and ports.
  */
 export type Settings = Readonly<Record<string, string>>;
 
@@ -244,7 +248,8 @@ export interface Change {
 }
 
 /**
- * Lists every change of a key after a revision. It reads etcd's history, so it misses no change, unlike a watch that breaks.
+ * Lists every change of a key after a revision. It reads etcd's history, so it misses no change, unlike a
+ * watch that breaks.
  */
 export async function historyOf(etcd: TestEtcd, key: string, after: number): Promise<Change[]> {
   const until = await putKey(etcd, MARK, 'here');
@@ -276,7 +281,9 @@ export interface EngineAnswer {
   readonly body: string;
 }
 
-/** Calls an engine's API, which is faster than the `docker` command. Rejects if the engine is not reachable. */
+/**
+ * Calls an engine's API, which is faster than the `docker` command. Rejects if the engine is not reachable.
+ */
 export function askEngine(
   socketPath: string,
   method: 'GET' | 'POST' | 'DELETE',
@@ -327,9 +334,9 @@ interface InspectedContainer {
 }
 
 /**
- * Computes the keys and values that the policies `objects` and `services` register with their defaults. It uses only the
- * engine's API and no code of the product. For containers it supports what tests need: SERVICE_NAME, SERVICE_TAGS,
- * SERVICE_IGNORE and other SERVICE_* variables that apply to all published ports.
+ * Computes the keys and values that the policies `objects` and `services` register with their defaults. It
+ * uses only the engine's API and no code of the product. For containers it supports what tests need:
+ * SERVICE_NAME, SERVICE_TAGS, SERVICE_IGNORE and other SERVICE_* variables that apply to all published ports.
  */
 export async function expectedRecords(
   socketPath: string,
@@ -441,8 +448,9 @@ export function claimOf(key: string, owner: string): string {
 }
 
 /**
- * Compares all of etcd with the expected keys, and returns one line for each difference: a missing or unexpected key, a wrong
- * value, a key without a lease, a missing or wrong claim. `owner` must be the only registrator that uses this etcd.
+ * Compares all of etcd with the expected keys, and returns one line for each difference: a missing or
+ * unexpected key, a wrong value, a key without a lease, a missing or wrong claim. `owner` must be the only
+ * registrator that uses this etcd.
  */
 export function findDifferences(
   found: ReadonlyMap<string, StoredKey>,
@@ -477,8 +485,8 @@ function sorted(value: unknown): string {
 }
 
 /**
- * Waits until etcd contains exactly what runs on the engine. Throws with the differences after the timeout. If a container is
- * removed while the registrator restarts, its keys can stay for up to a minute.
+ * Waits until etcd contains exactly what runs on the engine. Throws with the differences after the timeout.
+ * If a container is removed while the registrator restarts, its keys can stay for up to a minute.
  */
 export async function waitForMatch(
   socketPath: string,

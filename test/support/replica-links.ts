@@ -1,4 +1,7 @@
-/** Two real links on loopback, over which one host pulls the replicas of its own pools as if another host had them. */
+/**
+ * Two real links on loopback, over which one host pulls the replicas of its own pools as if another host had
+ * them.
+ */
 import { join } from 'node:path';
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import type { Pools } from '../../src/dataplane/pools/pools.js';

@@ -12,7 +12,10 @@ export async function resize(host: LabHost, volume: string, size: string): Promi
   return result.stdout + result.stderr;
 }
 
-/** A script that prints the size of the file system at /data in MiB. Each file system keeps a part of its device for itself. */
+/**
+ * A script that prints the size of the file system at /data in MiB. Each file system keeps a part of its
+ * device for itself.
+ */
 export const PRINT_MIB = 'echo $(($(stat -f -c "%b * %S" /data) >> 20))';
 
 /** Returns the size of the file system at /data of a running container, in MiB. */

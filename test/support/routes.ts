@@ -1,4 +1,6 @@
-/** The file for Traefik from made-up containers, through the policy and the merge, without Docker and etcd. */
+/**
+ * The file for Traefik from made-up containers, through the policy and the merge, without Docker and etcd.
+ */
 import type { Inspected } from '../../src/docker/objects.js';
 import { splitPair } from '../../src/lib/text.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';

@@ -1,4 +1,7 @@
-/** Three hosts with a little of everything, for the tests of the dashboard and the pictures of the documentation. */
+/**
+ * Three hosts with a little of everything, for the tests of the dashboard and the pictures of the
+ * documentation.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { addRepository, startSftpServer } from './backup-servers.js';
@@ -11,7 +14,8 @@ import { createVolume, runOn, startProductHost } from './product.js';
 export type ThreeHosts = [web1: LabHost, web2: LabHost, web3: LabHost];
 
 /**
- * `shop` runs on web1, with a standby and its data on web3. `blog` runs on web2, where `uploads` has no backup.
+ * `shop` runs on web1, with a standby and its data on web3. `blog` runs on web2, where `uploads` has no
+ * backup.
  * @param hosts gets each host at its start, so that the caller can close them after a failure
  */
 export async function startSampleCluster(hosts: LabHost[]): Promise<ThreeHosts> {

@@ -1,4 +1,7 @@
-/** Builds the C code of plugin/roles/ with AddressSanitizer and UndefinedBehaviorSanitizer, with the compiler of this machine. */
+/**
+ * Builds the C code of plugin/roles/ with AddressSanitizer and UndefinedBehaviorSanitizer, with the compiler
+ * of this machine.
+ */
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,7 +21,8 @@ const flags = [
   '-std=gnu2x',
   '-fsanitize=address,undefined',
   '-fno-sanitize-recover=all',
-  // On kernels with much address randomization, a relocatable program can land in the memory of the sanitizer, and crash at its start.
+  // On kernels with much address randomization, a relocatable program can land in the memory of the
+  // sanitizer, and crash at its start.
   '-no-pie',
   join(fuzzFolder, 'sanitizer-options.c'),
 ];
@@ -37,8 +41,8 @@ export function whyNoSanitizers(): string | null {
 }
 
 /**
- * Builds a program with sanitizers, which end it at the first error. If a file defines `__wrap_NAME`, that function gets all calls
- * of NAME.
+ * Builds a program with sanitizers, which end it at the first error. If a file defines `__wrap_NAME`, that
+ * function gets all calls of NAME.
  *
  * @param headers the folder in which `#include` finds the files of the product
  */
@@ -88,7 +92,10 @@ async function sanitizedProgram(name: keyof typeof sourcesOf): Promise<string> {
   return join(built, name);
 }
 
-/** Puts a program of the roles into a folder: with sanitizers, or as it is in the image if this machine has none. */
+/**
+ * Puts a program of the roles into a folder: with sanitizers, or as it is in the image if this machine has
+ * none.
+ */
 export async function provideProgram(name: keyof typeof sourcesOf, folder: string): Promise<void> {
   const reason = whyNoSanitizers();
   if (reason === null) {

@@ -1,6 +1,9 @@
 import { writeSync } from 'node:fs';
 
-/** Writes a line synchronously: a line in a buffer would be lost if the process is killed. Waits if the pipe is full. */
+/**
+ * Writes a line synchronously: a line in a buffer would be lost if the process is killed. Waits if the pipe
+ * is full.
+ */
 export function say(line: string): void {
   for (;;) {
     try {

@@ -1,4 +1,7 @@
-/** A second volume driver on a lab host. The test decides when it answers, and so how long a container takes to start or stop. */
+/**
+ * A second volume driver on a lab host. The test decides when it answers, and so how long a container takes
+ * to start or stop.
+ */
 import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
@@ -15,7 +18,10 @@ export interface SlowDriver {
   close(): Promise<void>;
 }
 
-/** Starts the driver. It has one volume, which has the driver's name. It answers at once unless the test waits for the call. */
+/**
+ * Starts the driver. It has one volume, which has the driver's name. It answers at once unless the test waits
+ * for the call.
+ */
 export async function startSlowDriver(host: LabHost, name: string): Promise<SlowDriver> {
   const directory = `/run/${name}-volume`;
   await host.shellOk(`mkdir -p ${directory}`);

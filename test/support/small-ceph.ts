@@ -1,6 +1,6 @@
 /**
- * The smallest real Ceph, for `make test`: one monitor and one OSD in memory, without a manager and without the tool `ceph`. The
- * plugin's own client administers it. ceph.ts has the complete one.
+ * The smallest real Ceph, for `make test`: one monitor and one OSD in memory, without a manager and without
+ * the tool `ceph`. The plugin's own client administers it. ceph.ts has the complete one.
  */
 import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

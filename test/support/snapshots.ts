@@ -38,7 +38,10 @@ export async function takeSnapshot(host: LabHost, volume: string, name: string):
   expect(await waitFor('the snapshot has ended', ended, { everyMs: 25 })).toMatchObject({ error: '' });
 }
 
-/** Returns how long a snapshot has held the writers, from the request to freeze until the confirmation of the thaw. */
+/**
+ * Returns how long a snapshot has held the writers, from the request to freeze until the confirmation of the
+ * thaw.
+ */
 export async function heldMsOf(host: LabHost, reference: string): Promise<number> {
   const event = await waitFor('the journal has the snapshot', async () => {
     const { events } = JSON.parse(await askAdmin(host, '/v1/events?type=snapshot')) as EventsMessage;
@@ -71,7 +74,10 @@ export async function inSnapshot(storing: LabHost, reference: string, script: st
   );
 }
 
-/** Checks that the ext4 in a snapshot is as after an unmount: its journal is empty, and it has no errors. Only a freeze gives that. */
+/**
+ * Checks that the ext4 in a snapshot is as after an unmount: its journal is empty, and it has no errors. Only
+ * a freeze gives that.
+ */
 export async function expectCleanExt4(storing: LabHost, reference: string): Promise<void> {
   const file = await snapshotFile(storing, reference);
   expect(await storing.shellOk(`dumpe2fs -h ${file} 2>/dev/null`)).not.toContain('needs_recovery');

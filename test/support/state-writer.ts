@@ -1,6 +1,6 @@
 /**
- * Writes to the local state in a directory as fast as possible, until a test kills it. After each acknowledged write it prints
- * `ack KEY NUMBER REVISION`. Arguments: directory, fail-point file.
+ * Writes to the local state in a directory as fast as possible, until a test kills it. After each
+ * acknowledged write it prints `ack KEY NUMBER REVISION`. Arguments: directory, fail-point file.
  */
 import { armFailPoints } from '../../src/lib/fail-points.js';
 import { createLog } from '../../src/log.js';

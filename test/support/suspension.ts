@@ -23,7 +23,10 @@ export function signalAll(pids: Iterable<number>, signal: NodeJS.Signals): void 
   for (const pid of pids) attempt(() => process.kill(pid, signal));
 }
 
-/** Stops all processes of a host. Its kernel still sends what it has, unless the host is cut off. Returns the function that resumes them. */
+/**
+ * Stops all processes of a host. Its kernel still sends what it has, unless the host is cut off. Returns the
+ * function that resumes them.
+ */
 export function suspendProcesses(host: LabHost): () => void {
   const stopped = new Set<number>();
   // A process may have forked before its signal.

@@ -1,4 +1,7 @@
-/** Draws a terminal session as an SVG that plays it at a reader's pace. Without animations, it shows the whole session. */
+/**
+ * Draws a terminal session as an SVG that plays it at a reader's pace. Without animations, it shows the whole
+ * session.
+ */
 
 export interface Exchange {
   readonly command: string;

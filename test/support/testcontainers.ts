@@ -1,11 +1,16 @@
-/** testcontainers-node, a client of Docker's API. It is installed into build/cache when a test first needs it. */
+/**
+ * testcontainers-node, a client of Docker's API. It is installed into build/cache when a test first needs it.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execOk } from './exec.js';
 import { DOWNLOAD_ENV } from './lab.js';
 import { cached, hashOf } from './cache.js';
 
-/** Returns a folder in which a program can import the package. It is no dependency, because it brings 170 others. */
+/**
+ * Returns a folder in which a program can import the package. It is no dependency, because it brings 170
+ * others.
+ */
 export function withTestcontainers(): Promise<string> {
   const wanted = 'testcontainers@12.2.2';
   return cached('testcontainers', hashOf(wanted), async (cwd) => {

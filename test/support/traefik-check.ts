@@ -1,7 +1,8 @@
 /**
- * Says whether Traefik 3.7 accepts a JSON document as a `.yml` file of its file provider. Written without the policy's code, and
- * compared with the real program. It is stricter than Traefik: it also refuses what labels must not set, every Go
- * template, shapes that Traefik silently drops, and raw characters that YAML reads as line breaks.
+ * Says whether Traefik 3.7 accepts a JSON document as a `.yml` file of its file provider. Written without the
+ * policy's code, and compared with the real program. It is stricter than Traefik: it also refuses what labels
+ * must not set, every Go template, shapes that Traefik silently drops, and raw characters that YAML reads as
+ * line breaks.
  */
 
 export interface Field {
@@ -25,7 +26,10 @@ const issuer = 'country:b province:b locality:b organization:b commonname:b seri
 const router = 'entrypoints[] middlewares[] service rule rulesyntax priority:i';
 const routerTls = 'options certresolver domains[N]{main sans[]}';
 
-/** `[]` texts, `[N]` objects, `:b` boolean, `:i` integer, `:d` duration, `:a` anything, `?` switch, `*` any name, `@` since. */
+/**
+ * `[]` texts, `[N]` objects, `:b` boolean, `:i` integer, `:d` duration, `:a` anything, `?` switch, `*` any
+ * name, `@` since.
+ */
 const notation = `
 http{
   routers{*{${router} tls?{${routerTls}} observability@3.3{accesslogs:b metrics:b tracing:b traceverbosity@3.5}}}
@@ -101,7 +105,10 @@ function readField(words: string[], mark: string, since: string): Field {
   return mark === '[N]' ? { ...plain, kind: 'list', item: object } : object;
 }
 
-/** Everything that labels may set, as the file names it: `servers` is a list, and labels have `server` instead. */
+/**
+ * Everything that labels may set, as the file names it: `servers` is a list, and labels have `server`
+ * instead.
+ */
 export const traefikTable: Field = readObject(notation.match(/[{}]|[^\s{}]+/g)!, '3.0');
 
 /** The reasons why Traefik would refuse a file with this text. Empty if it accepts the file. */
@@ -155,7 +162,10 @@ function* check(field: Field, value: unknown, path: string): Generator<string> {
   else yield* checkPoolSize(value, path);
 }
 
-/** Traefik allocates the pool at once. If that panics, it applies no file until it restarts. The upper limit is ours. */
+/**
+ * Traefik allocates the pool at once. If that panics, it applies no file until it restarts. The upper limit
+ * is ours.
+ */
 function* checkPoolSize(value: unknown, path: string): Generator<string> {
   if (/\/ratelimit\/redis\/poolsize$/i.test(path) && (Number(value) < 0 || Number(value) > 1e6))
     yield `${path}: a negative or huge size makes Traefik panic`;

@@ -79,8 +79,8 @@ function keyOf(map: string): string {
 }
 
 /**
- * One valid example of each label. Routers, services and middlewares are all named `one`, and references go to `@file`.
- * As at the Docker provider, a TCP router also needs its `rule`, or it is dropped.
+ * One valid example of each label. Routers, services and middlewares are all named `one`, and references go
+ * to `@file`. As at the Docker provider, a TCP router also needs its `rule`, or it is dropped.
  */
 export function everyLabel(): Example[] {
   return [...examplesOf(traefikTable, 'traefik')];
@@ -359,8 +359,8 @@ const attacks: ((random: Random, label: string, value: string) => Labels)[] = [
 ];
 
 /**
- * The labels of one container. About 60 % are valid, but may refer to names that no container defines, or form cycles.
- * The others have one to three hostile parts.
+ * The labels of one container. About 60 % are valid, but may refer to names that no container defines, or
+ * form cycles. The others have one to three hostile parts.
  */
 export function randomLabels(random: Random): Labels {
   const labels = validLabels(random);

@@ -1,4 +1,7 @@
-/** Real pools between which tests transfer the files of a volume. A test file that imports this has them for all of its tests. */
+/**
+ * Real pools between which tests transfer the files of a volume. A test file that imports this has them for
+ * all of its tests.
+ */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -82,7 +85,10 @@ const transferOf = ({ source, moved }: Move, from = OTHER_HOST) => ({
 export const pull = (move: Move, isLast: boolean, from?: string) =>
   pullReplica(ctx, links, { ...transferOf(move, from), isLast, progress: ignore });
 
-/** Runs a last pass in which `meddle` gets each piece that the sender sends, with the number of bytes before it. */
+/**
+ * Runs a last pass in which `meddle` gets each piece that the sender sends, with the number of bytes before
+ * it.
+ */
 export async function pullThrough(
   move: Move,
   meddle: (piece: Buffer, before: number) => void,

@@ -15,7 +15,10 @@ export async function deletedNames(host: LabHost): Promise<string[]> {
   return (await deletedVolumes(host)).map(({ name }) => name);
 }
 
-/** Waits until the trash has exactly these volumes. The plugin may be starting, and its records follow the pools at its next regular check. */
+/**
+ * Waits until the trash has exactly these volumes. The plugin may be starting, and its records follow the
+ * pools at its next regular check.
+ */
 export async function untilDeleted(host: LabHost, ...names: string[]): Promise<void> {
   const check = async () => {
     const found = await deletedNames(host);

@@ -1,6 +1,7 @@
 /**
- * Other hosts write the records, so somebody must decide about each new text field. If it is a path, an image or a command, or becomes a
- * part of one: guard it, and add it to its table in docs/security.md. Otherwise add the field to `harmless`.
+ * Other hosts write the records, so somebody must decide about each new text field. If it is a path, an image
+ * or a command, or becomes a part of one: guard it, and add it to its table in docs/security.md. Otherwise
+ * add the field to `harmless`.
  */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -12,11 +13,17 @@ import type { OperationKind } from '../../src/operations/operation.js';
 export interface UntrustedFields {
   /** Matches its source files. */
   readonly sources: string;
-  /** By the names that docs/security.md uses. The fields of a service in the record of a volume count as `volume`. */
+  /**
+   * By the names that docs/security.md uses. The fields of a service in the record of a volume count as
+   * `volume`.
+   */
   readonly records: Readonly<Record<string, { readonly shape: z.ZodType }>>;
   /** The kinds that any host may ask for, by the file that says so. */
   readonly kinds: Readonly<Record<string, readonly OperationKind[]>>;
-  /** By record or kind of operation: the text fields that are only shown, compared, or used as keys of other records. */
+  /**
+   * By record or kind of operation: the text fields that are only shown, compared, or used as keys of other
+   * records.
+   */
   readonly harmless: Readonly<Record<string, string>>;
 }
 

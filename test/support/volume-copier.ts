@@ -1,6 +1,7 @@
 /**
- * Copies the record of a volume many times, as if another host stored the copies. It runs on a lab host, whose etcd may listen only on
- * the loopback address (many-volumes.ts). Arguments: the name of the volume, the node ID for the copies, and their number.
+ * Copies the record of a volume many times, as if another host stored the copies. It runs on a lab host,
+ * whose etcd may listen only on the loopback address (many-volumes.ts). Arguments: the name of the volume,
+ * the node ID for the copies, and their number.
  */
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';

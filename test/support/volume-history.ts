@@ -1,4 +1,6 @@
-/** Records the calls of several clients to volumes, and checks with linearize.ts that they are linearizable. */
+/**
+ * Records the calls of several clients to volumes, and checks with linearize.ts that they are linearizable.
+ */
 import { type Model, type TimedCall, unexplained as judge } from './linearize.js';
 
 export type Operation = 'create' | 'mount' | 'unmount' | 'remove' | 'get';
@@ -52,7 +54,10 @@ const model: Model<Call, Volume> = {
   describe: ({ operation, mountId, outcome }) => `${operation} ${mountId} -> ${outcome}`,
 };
 
-/** Returns null if some order of the calls explains their outcomes, otherwise a description. The volume is absent at first. */
+/**
+ * Returns null if some order of the calls explains their outcomes, otherwise a description. The volume is
+ * absent at first.
+ */
 export const unexplained = (calls: readonly Call[]): string | null => judge(calls, model);
 
 export interface PlannedCall {
@@ -65,8 +70,9 @@ export interface PlannedCall {
 export const nobody = 'nobody';
 
 /**
- * Runs all clients in parallel, and the calls of one client one after another. Returns the calls of each volume. Like an
- * engine, a client unmounts only what it has mounted: its other unmounts use an unknown mount id.
+ * Runs all clients in parallel, and the calls of one client one after another. Returns the calls of each
+ * volume. Like an engine, a client unmounts only what it has mounted: its other unmounts use an unknown mount
+ * id.
  */
 export async function runClients(
   clients: readonly (readonly PlannedCall[])[],

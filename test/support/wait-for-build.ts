@@ -1,6 +1,6 @@
 /**
- * Runs before each file of `quick`. `make test` builds while its first tests run, and names in TEST_BUILD_CODE
- * the file that gets the exit code of the build.
+ * Runs before each file of `quick`. `make test` builds while its first tests run, and names in
+ * TEST_BUILD_CODE the file that gets the exit code of the build.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -20,8 +20,8 @@ const server = String.raw`
   }`;
 
 /**
- * The last arguments of `docker run`: a mount, the image and the command. The container answers each HTTP request on the port
- * with the text, and ends at once on SIGTERM.
+ * The last arguments of `docker run`: a mount, the image and the command. The container answers each HTTP
+ * request on the port with the text, and ends at once on SIGTERM.
  *
  * @example host.ok('run', '-d', '-p', '80', ...webServer('one'))
  */

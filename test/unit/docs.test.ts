@@ -1,6 +1,6 @@
 /**
- * Checks that the documentation matches the code: its tables, links, file names, commands and quoted messages. After a change
- * to a table in the code, `npm run docs` updates the pages.
+ * Checks that the documentation matches the code: its tables, links, file names, commands and quoted
+ * messages. After a change to a table in the code, `npm run docs` updates the pages.
  */
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -253,7 +253,8 @@ describe('the documentation', () => {
   });
 
   it('shows sudo before exactly the commands that need root', () => {
-    // A command in double quotes is a part of quoted output. `doctor` works in both ways, and checks more as root.
+    // A command in double quotes is a part of quoted output. `doctor` works in both ways, and checks more as
+    // root.
     const command = /(sudo (?:-H )?)?(?<!")docker openebs (?!doctor)([a-z][^`#|)\n]*)/g;
     const shown = ['README.md', ...globSync('docs/*.md')].flatMap((page) => [
       ...textOf(page)
@@ -316,7 +317,8 @@ function isRefused(line: string): boolean {
     parseCommandLine(commandTable, wordsOf(line));
     return false;
   } catch (reason) {
-    // A command without its arguments is correct: the text only names it. So is one whose inserted value is unknown here.
+    // A command without its arguments is correct: the text only names it. So is one whose inserted value is
+    // unknown here.
     return !/ needs |"…"/.test((reason as Error).message);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Checks that docs/glossary.md defines the words in the headings and labels of the output, and in the names of
- * commands, and that the code uses no private word for which the trade has its own.
+ * Checks that docs/glossary.md defines the words in the headings and labels of the output, and in the names
+ * of commands, and that the code uses no private word for which the trade has its own.
  */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -15,7 +15,10 @@ function entriesOf(section: string): string[][] {
   );
 }
 
-/** Words that the output uses in their usual meaning. A word with a meaning of its own belongs into the glossary. */
+/**
+ * Words that the output uses in their usual meaning. A word with a meaning of its own belongs into the
+ * glossary.
+ */
 const plain = new Set(
   `action add address and answer at attributes belongs cancel commands completion container create created
   damaged dashboard default deleted details doctor down download error expires explain file for free from health
@@ -60,7 +63,10 @@ it.each([
   expect(first).toEqual(first.toSorted());
 });
 
-/** Each pattern sees names as lower-case words, and spares ordinary English: "filling the disk", "turn it off". */
+/**
+ * Each pattern sees names as lower-case words, and spares ordinary English: "filling the disk", "turn it
+ * off".
+ */
 const privateWords = [
   { pattern: /\bparcels?\b/, instead: 'bundle' },
   { pattern: /\bfillings\b|\bfilling\b(?! (?:an?|the|it|its|up)\b)/, instead: 'populating' },

@@ -17,11 +17,17 @@ export interface ClusterMessage {
 
 /** The members of the plugin's own etcd. */
 export interface FormationMessage extends FormationView {
-  /** Address at which other hosts reach this one. Null if etcd listens only on loopback, so that no host can join. */
+  /**
+   * Address at which other hosts reach this one. Null if etcd listens only on loopback, so that no host can
+   * join.
+   */
   readonly advertise: string | null;
   /** `host:port` that accepts join requests; null if no host can join. */
   readonly joinAt: string | null;
-  /** Why the etcd member of this host cannot run; null if it runs, or if there is none. Known even without a majority. */
+  /**
+   * Why the etcd member of this host cannot run; null if it runs, or if there is none. Known even without a
+   * majority.
+   */
   readonly failure?: MemberFailure | null;
   /** Newest state backup on this host. */
   readonly stateBackup: StateBackupFile | null;

@@ -14,14 +14,23 @@ export interface HealthMessage extends HealthReport {
 
 export interface HealthReport {
   readonly node: string;
-  /** Cluster ID in this host's own file. The ID in etcd (ClusterMessage) can differ, for example with an external etcd. */
+  /**
+   * Cluster ID in this host's own file. The ID in etcd (ClusterMessage) can differ, for example with an
+   * external etcd.
+   */
   readonly cluster: string;
   readonly healthy: boolean;
   /** Failed maintenance tasks and their reasons. A task is removed when it succeeds. */
   readonly problems: Readonly<Record<string, string>>;
-  /** This field and the following ones are missing if the plugin only lists volumes because NODE_ID was changed. */
+  /**
+   * This field and the following ones are missing if the plugin only lists volumes because NODE_ID was
+   * changed.
+   */
   readonly recordsComplete?: boolean;
-  /** A host without a cluster is making its first attempt to import its image, to start etcd, and to write its record. */
+  /**
+   * A host without a cluster is making its first attempt to import its image, to start etcd, and to write its
+   * record.
+   */
   readonly isStarting?: boolean;
   /** The tasks among `problems` that have failed in a call to etcd. */
   readonly blockedByEtcd?: readonly string[];

@@ -3,7 +3,10 @@ import type { ContainerProblem, NodeRecord } from '../../cluster/state/records.j
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {
   readonly nodes: readonly NodeMessage[];
-  /** Why shared state did not answer: the nodes are then from the cache, and their state is unknown. Null if it answered. */
+  /**
+   * Why shared state did not answer: the nodes are then from the cache, and their state is unknown. Null if
+   * it answered.
+   */
   readonly problem: string | null;
 }
 
@@ -24,7 +27,10 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly unmountedPools?: readonly string[] | undefined;
   /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
   readonly since: string | null;
-  /** The node has been unavailable for at least this time. Null if the time is unknown, or if the node is alive. */
+  /**
+   * The node has been unavailable for at least this time. Null if the time is unknown, or if the node is
+   * alive.
+   */
   readonly unavailableSeconds: number | null;
   /** Problems of volumes on the node, by volume name. */
   readonly problems?: Readonly<Record<string, string>>;

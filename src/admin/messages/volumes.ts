@@ -7,6 +7,9 @@ export interface VolumesMessage {
 
 /** A volume as this host sees it. */
 export interface VolumeMessage extends VolumeView {
-  /** Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null unless this host stores the volume. */
+  /**
+   * Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null unless this
+   * host stores the volume.
+   */
   readonly usedBytes?: number | null;
 }

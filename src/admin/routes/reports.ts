@@ -1,4 +1,6 @@
-/** The routes that report on this host and the cluster. Even a plugin that only lists its volumes has them. */
+/**
+ * The routes that report on this host and the cluster. Even a plugin that only lists its volumes has them.
+ */
 import { z } from 'zod';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
 import type { Entry } from '../../cluster/state/state.js';

@@ -1,4 +1,7 @@
-/** Connects the tasks that run beside Docker's calls: this host's part of the cluster, and its repairs and reports. */
+/**
+ * Connects the tasks that run beside Docker's calls: this host's part of the cluster, and its repairs and
+ * reports.
+ */
 import { createClusterView } from '../../admin/cluster-view.js';
 import { type ClusterProbeDeps, createClusterProbe } from './cluster-probe.js';
 import { type Clustering, startClustering } from './clustering.js';
@@ -125,7 +128,8 @@ function probeDepsOf({ host, cluster, volumes }: BackgroundParts, clustering: Cl
 }
 
 /**
- * Returns the problems that concern no single volume. Their key is the empty volume name, which means this host.
+ * Returns the problems that concern no single volume. Their key is the empty volume name, which means this
+ * host.
  */
 function hostProblem({ host, cluster, volumes }: BackgroundParts): Readonly<Record<string, string>> {
   const { config, identity, shared } = host;

@@ -1,5 +1,6 @@
 /**
- * Queries etcd and Ceph for the metrics. Only a scrape triggers a query, and the scrape succeeds even if they are down.
+ * Queries etcd and Ceph for the metrics. Only a scrape triggers a query, and the scrape succeeds even if they
+ * are down.
  */
 import type { ClusterView } from '../../admin/cluster-view.js';
 import type { Ctx } from '../../context.js';
@@ -47,7 +48,8 @@ export function createClusterProbe(ctx: Ctx, deps: ClusterProbeDeps): () => Prom
 }
 
 /**
- * Returns a function that waits only briefly for `ask`. After a timeout it returns the previous answer, and the next call gets the late one.
+ * Returns a function that waits only briefly for `ask`. After a timeout it returns the previous answer, and
+ * the next call gets the late one.
  */
 function latestAnswer<T>({ log }: Ctx, reuseMs: number, ask: () => Promise<T>): () => Promise<T | undefined> {
   let latest: T | undefined;

@@ -78,7 +78,9 @@ const NO_TASKS: OwnEtcdTasks = {
 /** Leaves the caller time to read the answer before the process ends. */
 const RESTART_MS = 300;
 
-/** Starts this host's part of the cluster, and lets its link listen. Everything runs until the signal aborts. */
+/**
+ * Starts this host's part of the cluster, and lets its link listen. Everything runs until the signal aborts.
+ */
 export function startClustering(ctx: Ctx, parts: ClusteringParts): Clustering {
   const { cache, link, liveness, shared } = parts;
   const tasks = shared.cluster === null ? NO_TASKS : startOwnEtcdTasks(ctx, parts, shared.cluster);

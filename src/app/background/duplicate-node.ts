@@ -1,8 +1,9 @@
 /**
- * Detects another live host with this host's node ID: a clone, or a restored backup that runs beside the original. Both would
- * write to the same volumes. The clone is the host whose first heartbeat since its start has the higher revision: both hosts see
- * the same order, so exactly one of them yields. The original writes a replaced heartbeat again. That tells the other host that it
- * is a clone, even if both have the same name and address.
+ * Detects another live host with this host's node ID: a clone, or a restored backup that runs beside the
+ * original. Both would write to the same volumes. The clone is the host whose first heartbeat since its start
+ * has the higher revision: both hosts see the same order, so exactly one of them yields. The original writes
+ * a replaced heartbeat again. That tells the other host that it is a clone, even if both have the same name
+ * and address.
  */
 import { randomUUID } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -36,14 +37,15 @@ export interface ThisHost {
 }
 
 /**
- * The first attempt may fail on an etcd member that does not answer. The second one then prefers the other members.
+ * The first attempt may fail on an etcd member that does not answer. The second one then prefers the other
+ * members.
  */
 const FIRST_CHECKS = 2;
 const FIRST_CHECK_MS = 450;
 
 /**
- * Returns the addresses that this host really has: a clone has the configured ones too. IPv6 addresses count only if there is
- * no IPv4 address, because temporary ones change at each start.
+ * Returns the addresses that this host really has: a clone has the configured ones too. IPv6 addresses count
+ * only if there is no IPv4 address, because temporary ones change at each start.
  */
 export function readAddresses(): string[] {
   const found = reachableAddresses(networkInterfaces());
@@ -52,9 +54,9 @@ export function readAddresses(): string[] {
 }
 
 /**
- * Looks for another live host with this node ID. Returns the name of the other host, or null. `alive`: the current heartbeat of
- * this node ID. It is from this host if this host has written it since its start, or if it has restarted and still has the
- * addresses in the heartbeat.
+ * Looks for another live host with this node ID. Returns the name of the other host, or null. `alive`: the
+ * current heartbeat of this node ID. It is from this host if this host has written it since its start, or if
+ * it has restarted and still has the addresses in the heartbeat.
  */
 export async function findDuplicate(
   ctx: Ctx,
@@ -71,7 +73,10 @@ export async function findDuplicate(
   return missing === undefined ? null : `${hostname ?? self.id} (${missing})`;
 }
 
-/** Checks before the first mount. Gives up after a second, because the volumes of this host must also work without etcd. */
+/**
+ * Checks before the first mount. Gives up after a second, because the volumes of this host must also work
+ * without etcd.
+ */
 export async function findDuplicateAtStart(
   ctx: Ctx,
   state: Pick<State, 'get'>,
@@ -94,7 +99,10 @@ async function checkOnce(
   if (!duplicate.isChecked) Object.assign(duplicate, { host, isChecked: true });
 }
 
-/** Rejects the writes of a clone that started without etcd: it would release the volumes that the original uses. */
+/**
+ * Rejects the writes of a clone that started without etcd: it would release the volumes that the original
+ * uses.
+ */
 export function rejectWritesOfClone(state: State, duplicate: DuplicateNode, self: ThisHost): State {
   return {
     get: (ctx, key) => state.get(ctx, key),
@@ -110,7 +118,10 @@ export function rejectWritesOfClone(state: State, duplicate: DuplicateNode, self
   };
 }
 
-/** Returns an ID that changes when the host restarts. Hosts that share a kernel share its boot ID, but not this file. */
+/**
+ * Returns an ID that changes when the host restarts. Hosts that share a kernel share its boot ID, but not
+ * this file.
+ */
 export async function readBoot(paths: Pick<HostPaths, 'run' | 'view'>): Promise<string> {
   const file = paths.view(path.join(paths.run, 'boot'));
   await writeFile(file, randomUUID(), { flag: 'wx' }).catch((reason: unknown) => {
@@ -136,7 +147,8 @@ export class CloneDetection {
   /** Revision of this host's first heartbeat since its start. */
   #first = Infinity;
   /**
-   * True if this host was found to be the clone of a running host. It then never takes over, because its copies of the volumes are outdated.
+   * True if this host was found to be the clone of a running host. It then never takes over, because its
+   * copies of the volumes are outdated.
    */
   #isClone = false;
 
@@ -144,7 +156,10 @@ export class CloneDetection {
     this.#options = options;
   }
 
-  /** The revision of this host's first heartbeat, for its `AliveRecord`; undefined until that heartbeat was written. */
+  /**
+   * The revision of this host's first heartbeat, for its `AliveRecord`; undefined until that heartbeat was
+   * written.
+   */
   get first(): number | undefined {
     return this.#first === Infinity ? undefined : this.#first;
   }
@@ -167,7 +182,9 @@ export class CloneDetection {
   }
 
   /**
-   * True if another host has rewritten the heartbeat, which proves that it runs. After a restart with another name or address, this host's own old heartbeat also looks foreign until it expires. But only a running host rewrites its heartbeat when a clone reports itself.
+   * True if another host has rewritten the heartbeat, which proves that it runs. After a restart with another
+   * name or address, this host's own old heartbeat also looks foreign until it expires. But only a running
+   * host rewrites its heartbeat when a clone reports itself.
    */
   #isWrittenAgain(host: string | null, alive: Entry | null): boolean {
     const revision = alive?.modRevision ?? 0;
@@ -178,7 +195,8 @@ export class CloneDetection {
   /**
    * Compares the writer of a heartbeat with this host.
    * - `same`: there is no heartbeat, or this host wrote it.
-   * - `earlier`: the other host registered first. This host has not replaced its heartbeat, or only before etcd was restored from a state backup.
+   * - `earlier`: the other host registered first. This host has not replaced its heartbeat, or only before
+   *   etcd was restored from a state backup.
    * - `back`: this host has replaced the heartbeat, and the other host has written it again.
    * - `later`: the other host registered after this one.
    */

@@ -53,8 +53,8 @@ export class EtcdTasks {
         hasSucceeded = true;
         await this.#pause.during((paused) => untilDue(intervals, isIdle, paused), signal);
       } else {
-        // If etcd's container cannot start, each attempt replaces the container. The event of that removal must not end this
-        // pause, or the next attempt would follow at once.
+        // If etcd's container cannot start, each attempt replaces the container. The event of that removal
+        // must not end this pause, or the next attempt would follow at once.
         await sleep(hasSucceeded ? backoff.maxMs : backoffMs(backoff, attempts), signal);
       }
     }

@@ -1,7 +1,8 @@
 /**
- * Tells the cluster about this node, with two records. `nodes/<node>` describes the node and stays when the node stops. It is
- * written only after a change that matters to other hosts. `alive/<node>` is the heartbeat: it belongs to a lease and
- * disappears when the lease expires. Keeping the lease alive costs no writes; a lost lease is replaced by a new one.
+ * Tells the cluster about this node, with two records. `nodes/<node>` describes the node and stays when the
+ * node stops. It is written only after a change that matters to other hosts. `alive/<node>` is the heartbeat:
+ * it belongs to a lease and disappears when the lease expires. Keeping the lease alive costs no writes; a
+ * lost lease is replaced by a new one.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { HEARTBEAT_MS } from '../../config/config.js';
@@ -37,17 +38,26 @@ export interface HeartbeatOptions {
   intervalMs: number;
   /** How long the heartbeat outlives this process if that is killed. */
   leaseMs?: number;
-  /** True if containers use volumes on this host. These containers outlive this process, so the heartbeat stays for a while. */
+  /**
+   * True if containers use volumes on this host. These containers outlive this process, so the heartbeat
+   * stays for a while.
+   */
   isInUse: () => boolean;
   duplicate: DuplicateNode;
   boot: string;
   /** True if no other host can use shared state: then no heartbeat can be from another host. */
   isAlone: boolean;
-  /** True while this host leaves its cluster. Leaving deletes the record of the node, which must not be written again. */
+  /**
+   * True while this host leaves its cluster. Leaving deletes the record of the node, which must not be
+   * written again.
+   */
   isLeaving: () => boolean;
 }
 
-/** What a host says about itself. A list of fields, because `Omit` does not work on types with an index signature. */
+/**
+ * What a host says about itself. A list of fields, because `Omit` does not work on types with an index
+ * signature.
+ */
 export type NodeDescription = Pick<
   NodeRecord,
   | 'id'
@@ -66,9 +76,15 @@ const callTimeoutMs = 5_000;
 const DESCRIBE_MS = 10_000;
 /** While the engine starts, the heartbeat begins within this time after the first mount. */
 const START_POLL_MS = 250;
-/** The time for three writes at the end, even if a busy disk delays one of them. The process has 8.5 s for its whole shutdown. */
+/**
+ * The time for three writes at the end, even if a busy disk delays one of them. The process has 8.5 s for its
+ * whole shutdown.
+ */
 const closeTimeoutMs = 4_000;
-/** How long the heartbeat outlives a plugin whose volumes are in use. An upgrade is faster, so no other host takes them over meanwhile. */
+/**
+ * How long the heartbeat outlives a plugin whose volumes are in use. An upgrade is faster, so no other host
+ * takes them over meanwhile.
+ */
 const STOPPED_LEASE_MS = 300_000;
 const freeBytesStep = 1024 ** 3;
 const freeShareStep = 0.05;
@@ -89,7 +105,9 @@ export class Heartbeat {
   #aliveRevision = 0;
   #failing = false;
   /**
-   * Undefined until the engine has answered. The engine answers only after it has started its containers, which already use volumes, so the heartbeat may begin earlier. If no volume is in use, a host whose engine does not start sends no heartbeat, so that other hosts can use its volumes.
+   * Undefined until the engine has answered. The engine answers only after it has started its containers,
+   * which already use volumes, so the heartbeat may begin earlier. If no volume is in use, a host whose
+   * engine does not start sends no heartbeat, so that other hosts can use its volumes.
    */
   #hostname: string | undefined;
   #lastDescription: NodeDescription | undefined;
@@ -113,14 +131,19 @@ export class Heartbeat {
     return this.#lease?.lost.aborted === true;
   }
 
-  /** Updates the record now instead of at the next interval. Never throws; failures are logged and retried. */
+  /**
+   * Updates the record now instead of at the next interval. Never throws; failures are logged and retried.
+   */
   async refresh(): Promise<void> {
     // An update that is already running may have read the description before it changed.
     await this.#refreshing;
     await this.#updateOnce();
   }
 
-  /** Ends the heartbeat: immediately, or after `STOPPED_LEASE_MS` if containers still use volumes on this host. */
+  /**
+   * Ends the heartbeat: immediately, or after `STOPPED_LEASE_MS` if containers still use volumes on this
+   * host.
+   */
   async close(): Promise<void> {
     this.#closing.abort();
     this.#cloneWatch.close();
@@ -200,7 +223,8 @@ export class Heartbeat {
     if (this.#hostname !== undefined || this.#options.isInUse())
       await this.#keepAlive(withDeadline(ctx, callTimeoutMs));
     else {
-      // The heartbeat began only because containers used volumes. They have ended, and the engine still does not answer.
+      // The heartbeat began only because containers used volumes. They have ended, and the engine still does
+      // not answer.
       await this.#lease?.revoke(withDeadline(ctx, callTimeoutMs));
       this.#lease = null;
     }
@@ -220,7 +244,8 @@ export class Heartbeat {
   async #write(ctx: Ctx, described: NodeDescription): Promise<void> {
     const key = keys.node(described.id);
     const entry = await this.#options.state.get(ctx, key);
-    // Checked after the read: if the host leaves the cluster after this check and deletes the record, the write below fails.
+    // Checked after the read: if the host leaves the cluster after this check and deletes the record, the
+    // write below fails.
     if (this.#options.isLeaving()) return;
     const known = records.node.decodeToReplace(entry);
     const problems = this.#problems();
@@ -239,7 +264,10 @@ export class Heartbeat {
       throw new AppError('conflict', 'another process changed the record of this host at the same time');
   }
 
-  /** Returns the problems for this host's record; undefined if there are none, or if a damaged record hides them. */
+  /**
+   * Returns the problems for this host's record; undefined if there are none, or if a damaged record hides
+   * them.
+   */
   #problems(): NodeRecord['problems'] {
     try {
       const volumes = this.#options.problems();
@@ -261,7 +289,8 @@ export class Heartbeat {
 
   /**
    * Writes the heartbeat if it is missing or outdated.
-   * @throws `conflict` if another host uses this node ID: both would overwrite each other's heartbeat for ever
+   * @throws `conflict` if another host uses this node ID: both would overwrite each other's heartbeat for
+   * ever
    */
   async #keepAlive(ctx: Ctx): Promise<void> {
     const entry = await this.#options.state.get(ctx, keys.alive(this.#options.node));
@@ -269,7 +298,8 @@ export class Heartbeat {
     if (lease !== null && entry?.leaseId === lease.id) {
       // If the answer to the last write was lost, this host does not know the revision of that write yet.
       this.#noteWritten(entry.modRevision);
-      // Rewrite the heartbeat only if a clone has reported itself. That proves to the clone that the original is running.
+      // Rewrite the heartbeat only if a clone has reported itself. That proves to the clone that the original
+      // is running.
       if (!this.#hasReport) return;
     }
     await this.#rejectIfDuplicate(ctx, entry);
@@ -278,10 +308,12 @@ export class Heartbeat {
   }
 
   /**
-   * Rejects if another process on this host, such as a second plugin, has overwritten the heartbeat. `CloneDetection` handles other hosts.
+   * Rejects if another process on this host, such as a second plugin, has overwritten the heartbeat.
+   * `CloneDetection` handles other hosts.
    */
   #rejectIfOverwritten(entry: Entry | null): void {
-    // No conflict if this host was the last to write the key: a new lease was granted, but not written to the key.
+    // No conflict if this host was the last to write the key: a new lease was granted, but not written to the
+    // key.
     if (entry === null || entry.modRevision === this.#aliveRevision) return;
     if (records.alive.decodeToReplace(entry)?.boot !== this.#options.boot) return;
     throw new AppError('conflict', `another host uses the same node ID as this host. ${CLONE_REMEDY}`);
@@ -306,7 +338,8 @@ export class Heartbeat {
   }
 
   /**
-   * Records this host as a clone, so that `status` on other hosts shows it. Nobody may be watching the clone itself.
+   * Records this host as a clone, so that `status` on other hosts shows it. Nobody may be watching the clone
+   * itself.
    */
   async #reportClone(ctx: Ctx, node: string, hostname: string): Promise<void> {
     const { state } = this.#options;
@@ -318,8 +351,8 @@ export class Heartbeat {
   }
 
   /**
-   * Writes the key of the heartbeat with the current lease. An earlier process of this node may have left the key with its old
-   * lease.
+   * Writes the key of the heartbeat with the current lease. An earlier process of this node may have left the
+   * key with its old lease.
    */
   async #writeAlive(ctx: Ctx, entry: Entry | null, leaseMs: number): Promise<void> {
     this.#hasReport = false;
@@ -358,8 +391,8 @@ export class Heartbeat {
 }
 
 /**
- * Decides whether a new description is worth a write. Free space changes all the time. All hosts receive every write, so it
- * takes a change of 5 % or 1 GiB, or to or from full.
+ * Decides whether a new description is worth a write. Free space changes all the time. All hosts receive
+ * every write, so it takes a change of 5 % or 1 GiB, or to or from full.
  */
 export function hasRelevantChange(known: NodeDescription, now: NodeDescription): boolean {
   if (!isDeepStrictEqual({ ...known, ...now, pools: {} }, { ...known, pools: {} })) return true;

@@ -1,4 +1,7 @@
-/** Detects that this host no longer has the address at which other hosts reach its volumes and its etcd member. */
+/**
+ * Detects that this host no longer has the address at which other hosts reach its volumes and its etcd
+ * member.
+ */
 import { networkInterfaces } from 'node:os';
 import { knownPeers } from '../../cluster/members/peers.js';
 import type { Config } from '../../config/config.js';
@@ -18,8 +21,8 @@ export interface LostAddressParts {
 }
 
 /**
- * Describes the loss of an address, with the remedy. Null if the host has its addresses, or if it has none at all, for example
- * while it boots.
+ * Describes the loss of an address, with the remedy. Null if the host has its addresses, or if it has none at
+ * all, for example while it boots.
  */
 export function findLostAddress(
   { config: { targetAddress: target }, duplicate, identity, cache, shared }: LostAddressParts,

@@ -1,4 +1,7 @@
-/** Starts the background work: repairs of etcd and of volumes, and reports about this host. No Docker call waits for it. */
+/**
+ * Starts the background work: repairs of etcd and of volumes, and reports about this host. No Docker call
+ * waits for it.
+ */
 import type { RegistryMessage, HealthReport } from '../../admin/messages.js';
 import type { Ctx } from '../../context.js';
 import type { MountCheck } from '../../dataplane/mounts/mount-check.js';
@@ -115,7 +118,10 @@ async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults
   });
 }
 
-/** Tells the other hosts when a disk of this one fails or recovers. The test is a write, so a host without a cluster skips it. */
+/**
+ * Tells the other hosts when a disk of this one fails or recovers. The test is a write, so a host without a
+ * cluster skips it.
+ */
 async function watchDisks(ctx: Ctx, deps: MaintenanceDeps, reporter: Reporter): Promise<void> {
   const { disks, isAlone, pace = PACE } = deps;
   if (isAlone) return;
@@ -185,7 +191,10 @@ function healthOf(deps: MaintenanceDeps, { results, volumes, reporter }: Running
   };
 }
 
-/** Returns the problems of this host. Another host with the same node ID is one too: this host then rejects all volumes. */
+/**
+ * Returns the problems of this host. Another host with the same node ID is one too: this host then rejects
+ * all volumes.
+ */
 function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string, string> {
   const { host } = deps.duplicate;
   const lost = findLostAddress(deps);

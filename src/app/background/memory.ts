@@ -1,6 +1,7 @@
 /**
- * Returns memory to the host after busy times. V8 collects garbage only when it needs space, and it keeps the machine code and the
- * half-empty pages of a burst of events. An idle plugin would hold these for days. Needs the option --expose-gc of Node.
+ * Returns memory to the host after busy times. V8 collects garbage only when it needs space, and it keeps the
+ * machine code and the half-empty pages of a burst of events. An idle plugin would hold these for days. Needs
+ * the option --expose-gc of Node.
  */
 import type { Ctx } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';

@@ -1,4 +1,7 @@
-/** Serves the metrics, and nothing else, at the TCP address of the setting METRICS_LISTEN. No caller is authenticated. */
+/**
+ * Serves the metrics, and nothing else, at the TCP address of the setting METRICS_LISTEN. No caller is
+ * authenticated.
+ */
 import { createServer, type RequestListener } from 'node:http';
 import type { ListenAddress } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
@@ -9,7 +12,9 @@ import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
 import type { MetricsText } from './reporter.js';
 
 const REQUESTS_PER_SECOND = 5;
-/** The metrics of many volumes are expensive to collect, so callers must not decide how often that happens. */
+/**
+ * The metrics of many volumes are expensive to collect, so callers must not decide how often that happens.
+ */
 const REUSE_MS = 2000;
 
 /**

@@ -1,12 +1,15 @@
 /**
- * Decides when the regular tasks run. Each has two intervals: the fast one applies for a while after a change on this host, and the slow one while the host is idle. Events trigger most work, so the slow interval is only a fallback.
+ * Decides when the regular tasks run. Each has two intervals: the fast one applies for a while after a change
+ * on this host, and the slow one while the host is idle. Events trigger most work, so the slow interval is
+ * only a fallback.
  */
 import type { Intervals } from '../../lib/recurring.js';
 
 /** The times of all regular tasks. */
 export interface Pace {
   /**
-   * A host is idle after this time without a change. It spans several repair rounds, because some findings must be confirmed by a second round.
+   * A host is idle after this time without a change. It spans several repair rounds, because some findings
+   * must be confirmed by a second round.
    */
   readonly idleAfterMs: number;
   /** For the checks of devices, mounts and pools. A starting or stopping engine can wait for their result. */
@@ -18,10 +21,14 @@ export interface Pace {
   /** For searches that visit each container or directory. */
   readonly searches: Intervals;
   /**
-   * Unused attachments are kept for this long, because a starting engine mounts the volumes of its containers one after the other.
+   * Unused attachments are kept for this long, because a starting engine mounts the volumes of its containers
+   * one after the other.
    */
   readonly engineStartMs: number;
-  /** The check of the mounts may restart the plugin. That is safe only after the engine has found its socket, which takes up to 3.5 s. */
+  /**
+   * The check of the mounts may restart the plugin. That is safe only after the engine has found its socket,
+   * which takes up to 3.5 s.
+   */
   readonly mountCheckMs: number;
 }
 

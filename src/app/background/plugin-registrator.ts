@@ -1,4 +1,7 @@
-/** Runs the registrator in the plugin. Policies decide which objects of this host it registers in etcd and Consul. */
+/**
+ * Runs the registrator in the plugin. Policies decide which objects of this host it registers in etcd and
+ * Consul.
+ */
 import type { Config } from '../../config/config.js';
 import { readSettingFile } from '../../config/setting-file.js';
 import type { BuiltInName } from '../../config/values.js';
@@ -40,7 +43,10 @@ export interface RegistratorEvents {
 
 /** The registrator of the plugin, which may still be starting. */
 export interface PluginRegistrator {
-  /** Returns its state. That is null until the engine has answered for the first time, and if the registrator is turned off. */
+  /**
+   * Returns its state. That is null until the engine has answered for the first time, and if the registrator
+   * is turned off.
+   */
   stats(): RegistratorStats | null;
   close(): Promise<void>;
 }
@@ -76,8 +82,8 @@ async function start(
   const { config, engine, identity, paths, roles } = deps;
   const { state } = deps.shared;
   const { hostname } = await engine.info(ctx);
-  // Prefers the address that this host advertises to its cluster: TARGET_ADDRESS may be in a network for volumes only, or
-  // loopback on a single host.
+  // Prefers the address that this host advertises to its cluster: TARGET_ADDRESS may be in a network for
+  // volumes only, or loopback on a single host.
   const forVolumes = isLoopback(config.targetAddress) ? null : config.targetAddress;
   const given = deps.shared.cluster?.membership().advertise ?? forVolumes;
   const address = given ?? hostAddress();
@@ -96,7 +102,8 @@ async function start(
     backends: createBackends({ etcd, consul }, ctx.log),
     policies: {
       defaults,
-      // Without etcd, other programs can read registrations only at Consul, so the policy `services` registers there.
+      // Without etcd, other programs can read registrations only at Consul, so the policy `services`
+      // registers there.
       ...(config.cluster === 'none' && consul !== null && { presets: { services: { layout: 'consul' } } }),
       directory: createPolicyDirectory(paths.view(directory), directory),
     },

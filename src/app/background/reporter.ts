@@ -1,4 +1,7 @@
-/** Reports about this host in shared state: heartbeat, containers, events, registrations. Also provides the metrics. */
+/**
+ * Reports about this host in shared state: heartbeat, containers, events, registrations. Also provides the
+ * metrics.
+ */
 import type { ObservedMessage, RegistryMessage } from '../../admin/messages.js';
 import type { Ctx } from '../../context.js';
 import type { DiskWatch } from '../../dataplane/disk-watch.js';
@@ -166,7 +169,8 @@ function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
     () => [deps.problems(), deps.spaces.forRecord(), deps.waiting.problems()],
     () => void node.refresh(),
   );
-  // Copy what other hosts report about this host's volumes now, because their reports disappear if they leave the cluster.
+  // Copy what other hosts report about this host's volumes now, because their reports disappear if they leave
+  // the cluster.
   deps.cache.onChange((changed) => {
     if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
   });
@@ -214,7 +218,8 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
   });
   const settings = keys.nodeSettings(identity.node);
   cache.onChange((changed) => {
-    // Skip a deletion of the settings: it means that the node was removed from the cluster, and its record must not be written again.
+    // Skip a deletion of the settings: it means that the node was removed from the cluster, and its record
+    // must not be written again.
     if (changed.includes(settings) && cache.get(settings) !== null) void heartbeat.refresh();
   });
   return heartbeat;
@@ -230,7 +235,8 @@ async function describeNode(ctx: Ctx, deps: ReporterDeps): Promise<NodeDescripti
     engineVersion: info.version,
     pluginVersion: deps.version,
     pools: await readPools(paths),
-    // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
+    // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the
+    // engine.
     labels: { ...info.labels, ...config.nodeLabels, ...nodeSettingsOf(cache, identity.node).labels },
     facts: info.facts,
     link: deps.linkRecord,

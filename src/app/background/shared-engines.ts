@@ -1,4 +1,7 @@
-/** Sockets for the Docker engines of the cluster: one for each host, and one for all together. Only if CLUSTER_API is on. */
+/**
+ * Sockets for the Docker engines of the cluster: one for each host, and one for all together. Only if
+ * CLUSTER_API is on.
+ */
 import { reserveName } from '../../cluster/docker-api/container-names.js';
 import { createContextFollower } from '../../cluster/docker-api/context-follower.js';
 import { HostFiles } from '../../docker/host-files.js';

@@ -1,8 +1,10 @@
 /**
- * Sends the logs of this host's containers to a syslog receiver (RFC 5424, with the length in front as in RFC 6587).
+ * Sends the logs of this host's containers to a syslog receiver (RFC 5424, with the length in front as in RFC
+ * 6587).
  *
- * Docker's own log files are the only durable buffer: after a restart, each log is read again from the last line that was sent. If the receiver is
- * unavailable, a limited number of lines is queued, and the oldest are dropped.
+ * Docker's own log files are the only durable buffer: after a restart, each log is read again from the last
+ * line that was sent. If the receiver is unavailable, a limited number of lines is queued, and the oldest are
+ * dropped.
  */
 import { readFile } from 'node:fs/promises';
 import { request } from 'node:http';
@@ -94,7 +96,8 @@ export class SyslogSender {
   readonly #waiting = new Queue<LogLine>();
   #waitingChars = 0;
   /**
-   * Container ID -> time of the last line that was sent or dropped. The most recently active container is last.
+   * Container ID -> time of the last line that was sent or dropped. The most recently active container is
+   * last.
    */
   readonly #positions = new RecentMap<string, string>(MAX_POSITIONS);
   /** Logs without a position are read from this time, in seconds since 1970. */
@@ -161,7 +164,8 @@ export class SyslogSender {
     while (!ctx.signal.aborted) {
       const socket = this.#open();
       const ended = new AbortController();
-      // Abort a signal to end all waits for the socket. Racing them against one pending promise would leak memory.
+      // Abort a signal to end all waits for the socket. Racing them against one pending promise would leak
+      // memory.
       socket.on('error', (reason) => {
         ended.abort(reason);
       });
@@ -223,7 +227,8 @@ export class SyslogSender {
   }
 
   /**
-   * Saves each position with a delay: the kernel may still buffer the newest lines, and a power failure would lose them.
+   * Saves each position with a delay: the kernel may still buffer the newest lines, and a power failure would
+   * lose them.
    */
   async #keepSaving(ctx: Ctx): Promise<void> {
     while (!ctx.signal.aborted) {
@@ -251,7 +256,8 @@ export class SyslogSender {
 }
 
 /**
- * Skips containers with the label `openebs.syslog=off`. Ignores the label if it comes from the image, so that an image cannot hide its logs.
+ * Skips containers with the label `openebs.syslog=off`. Ignores the label if it comes from the image, so that
+ * an image cannot hide its logs.
  */
 function unlessExcluded(ask: AskEngine, signal: AbortSignal): LogQuery['isWanted'] {
   const isOff = (object: unknown) => labelsOf(object)[SYSLOG_LABEL] === 'off';

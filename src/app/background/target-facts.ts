@@ -32,7 +32,8 @@ const TIMEOUT_MS = 2_000;
 const MAX_FAILURES = 3;
 
 /**
- * Adds the state of each target to the engine's inspections. The engine does not know that state, and sends no event when it changes.
+ * Adds the state of each target to the engine's inspections. The engine does not know that state, and sends
+ * no event when it changes.
  */
 export function withTargetFacts(
   objects: EngineObjects,

@@ -3,7 +3,10 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { findEtcdError } from '../../cluster/state/etcd-error.js';
 
-/** One step of the background work. `name` is its key in the health report (cli/status/finding.ts has its title). */
+/**
+ * One step of the background work. `name` is its key in the health report (cli/status/finding.ts has its
+ * title).
+ */
 export interface Task {
   readonly name: string;
   readonly run: (limited: Ctx) => Promise<void>;

@@ -1,4 +1,7 @@
-/** The regular tasks for the volumes of this host. They work from the record cache, so they continue while etcd is unavailable. */
+/**
+ * The regular tasks for the volumes of this host. They work from the record cache, so they continue while
+ * etcd is unavailable.
+ */
 import type { Ctx } from '../../context.js';
 import type { CephClient } from '../../dataplane/pools/ceph/client/client.js';
 import { keepOwnedByRoot } from '../../dataplane/directories.js';
@@ -64,7 +67,9 @@ const never = () => false;
 export class VolumeTasks {
   /** Data and containers that belong to no volume. */
   orphanedItems: readonly OrphanedItem[] = [];
-  /** Containers that still use the image of another version of the plugin, because their volumes are in use. */
+  /**
+   * Containers that still use the image of another version of the plugin, because their volumes are in use.
+   */
   olderRoles: readonly OlderRole[] = [];
   readonly #ctx: Ctx;
   readonly #deps: VolumeTasksDeps;
@@ -125,7 +130,8 @@ export class VolumeTasks {
   }
 
   /**
-   * These tasks keep the fast interval on an idle host, because a failed step or a hung container causes no event.
+   * These tasks keep the fast interval on an idle host, because a failed step or a hung container causes no
+   * event.
    */
   #retries(): Task[] {
     const { scheduler, upkeep } = this.#deps;
@@ -213,7 +219,8 @@ export class VolumeTasks {
   }
 
   /**
-   * Starts each check on time, even if the last one still waits for a disk: it may find a problem on another disk.
+   * Starts each check on time, even if the last one still waits for a disk: it may find a problem on another
+   * disk.
    */
   #startCheck(every: Intervals, isIdle: () => boolean, run: () => Promise<void>): void {
     const what = 'check the volumes';

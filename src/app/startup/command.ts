@@ -1,9 +1,11 @@
 /**
- * Registers the command `docker openebs` on the host, so that `docker plugin install` installs the whole product.
+ * Registers the command `docker openebs` on the host, so that `docker plugin install` installs the whole
+ * product.
  *
- * The host gets a copy, not a link into the plugin: only root can read Docker's directory, and the command must still explain a plugin
- * that was removed. The copy has the plugin's Node and its libraries, so it needs nothing of the host but a shell. This file imports
- * no package, because it runs before the socket listens (main.ts).
+ * The host gets a copy, not a link into the plugin: only root can read Docker's directory, and the command
+ * must still explain a plugin that was removed. The copy has the plugin's Node and its libraries, so it needs
+ * nothing of the host but a shell. This file imports no package, because it runs before the socket listens
+ * (main.ts).
  */
 import { constants } from 'node:fs';
 import * as files from 'node:fs/promises';
@@ -27,9 +29,10 @@ const FOR_ALL = 0o755;
 const SPARE_BYTES = 256 * 2 ** 20;
 
 /**
- * Copies the command to the host unless it has this build, and links it where docker finds it. An interrupted copy leaves the
- * previous command working.
- * @param source the plugin's directory with the command: `build-id`, `uninstall.sh` and `files/` (plugin/build/plugin.sh)
+ * Copies the command to the host unless it has this build, and links it where docker finds it. An interrupted
+ * copy leaves the previous command working.
+ * @param source the plugin's directory with the command: `build-id`, `uninstall.sh` and `files/`
+ * (plugin/build/plugin.sh)
  * @throws `unavailable` with the remedy
  */
 export async function registerCommand(view: View, source: string): Promise<void> {
@@ -132,7 +135,8 @@ async function linkCommand(view: View): Promise<void> {
 }
 
 /**
- * Resolves symbolic links in the parent directories, but not the link itself. On some systems, /usr/local is a link.
+ * Resolves symbolic links in the parent directories, but not the link itself. On some systems, /usr/local is
+ * a link.
  */
 async function locateLink(view: View): Promise<string> {
   const { inPlugin } = await locateOnHost(view, path.dirname(COMMAND_LINK));
@@ -143,7 +147,10 @@ async function isOwnLink(link: string): Promise<boolean> {
   return (await files.readlink(link).catch(() => null)) === COMMAND_FILE;
 }
 
-/** Creates a directory and its parents for all users, despite the plugin's umask. Does not change those that exist. */
+/**
+ * Creates a directory and its parents for all users, despite the plugin's umask. Does not change those that
+ * exist.
+ */
 async function makePublicDirectory(directory: string): Promise<void> {
   if (await exists(directory)) return;
   await makePublicDirectory(path.dirname(directory));

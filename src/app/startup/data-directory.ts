@@ -1,6 +1,7 @@
 /**
- * Carries out the setting DATA_DIR: mounts that directory at the state directory, on the host. So everything else knows only one path.
- * This file imports no package, because it runs before the socket listens (main.ts).
+ * Carries out the setting DATA_DIR: mounts that directory at the state directory, on the host. So everything
+ * else knows only one path. This file imports no package, because it runs before the socket listens
+ * (main.ts).
  */
 import { chmod, chown, mkdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -13,7 +14,8 @@ import { findParentProcess } from '../../lib/host-root.js';
 type View = (hostPath: string) => string;
 
 /**
- * On a slow disk, the application calls this again before the call from main.ts has ended. Both calls share one mount attempt.
+ * On a slow disk, the application calls this again before the call from main.ts has ended. Both calls share
+ * one mount attempt.
  */
 let running: Promise<void> | null = null;
 
@@ -37,7 +39,8 @@ async function mount(view: View, setting: string | undefined): Promise<void> {
     await syncPath(`${path.dirname(data.inPlugin)}/`);
   }
   await mkdir(state.inPlugin, { recursive: true });
-  // Write the data directory's note first: a note in the state directory implies that the data directory has one too.
+  // Write the data directory's note first: a note in the state directory implies that the data directory has
+  // one too.
   for (const directory of [data, state])
     if ((await readNote(directory)) !== wanted)
       await writeFileAtomic(path.join(directory.inPlugin, DATA_NOTE), `${wanted}\n`);

@@ -1,6 +1,7 @@
 /**
- * Runs the checks of `docker openebs doctor` in the plugin, because `docker plugin install` runs no installer. These are the checks of
- * the kernel. The plugin finds an old engine, taken ports and a full disk when it uses them.
+ * Runs the checks of `docker openebs doctor` in the plugin, because `docker plugin install` runs no
+ * installer. These are the checks of the kernel. The plugin finds an old engine, taken ports and a full disk
+ * when it uses them.
  */
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';

@@ -1,6 +1,6 @@
 /**
- * If the state directory is empty, but the engine has containers of the plugin, this is not a new host: the disk with the directory
- * is probably not mounted. A start would create a second cluster without any volumes.
+ * If the state directory is empty, but the engine has containers of the plugin, this is not a new host: the
+ * disk with the directory is probably not mounted. A start would create a second cluster without any volumes.
  */
 import { readdir, stat } from 'node:fs/promises';
 import { ownFiles } from '../../cluster/transition.js';
@@ -31,7 +31,10 @@ export async function rejectLostState(
   );
 }
 
-/** Returns true if the plugin has left files or directories here. Others, such as lost+found, also exist on a new host. */
+/**
+ * Returns true if the plugin has left files or directories here. Others, such as lost+found, also exist on a
+ * new host.
+ */
 async function hasState(paths: HostPaths): Promise<boolean> {
   const found = await Promise.all([...ownFiles(paths), paths.view(paths.transition)].map(hasContent));
   return found.includes(true);

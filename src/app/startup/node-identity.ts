@@ -1,4 +1,7 @@
-/** The identity of this host. It is stored on disk, so that the plugin can start while the engine does not answer. */
+/**
+ * The identity of this host. It is stored on disk, so that the plugin can start while the engine does not
+ * answer.
+ */
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -25,8 +28,9 @@ export interface LoadedIdentity extends NodeIdentity {
 }
 
 /**
- * Takes the node ID from the setting NODE_ID, else from the identity file, else from the engine (`ask`). The records of all
- * volumes contain the node ID. So a damaged file is an error, and never replaced by the engine's ID.
+ * Takes the node ID from the setting NODE_ID, else from the identity file, else from the engine (`ask`). The
+ * records of all volumes contain the node ID. So a damaged file is an error, and never replaced by the
+ * engine's ID.
  */
 export async function loadNodeIdentity(
   paths: IdentityPath,
@@ -44,7 +48,10 @@ export async function saveNodeIdentity(paths: IdentityPath, { node, cluster }: N
   await writeFileAtomic(paths.view(paths.identity), JSON.stringify({ node, cluster }));
 }
 
-/** Stores a changed node ID and returns null. If volumes on this host still depend on the old one, only returns an error. */
+/**
+ * Stores a changed node ID and returns null. If volumes on this host still depend on the old one, only
+ * returns an error.
+ */
 export async function applyRename(
   paths: IdentityPath,
   identity: LoadedIdentity,
@@ -62,12 +69,15 @@ export async function applyRename(
 interface Rename {
   readonly former: string;
   readonly node: string;
-  /** Whether this host has data or containers of any volume. It is asked only if the records are incomplete. */
+  /**
+   * Whether this host has data or containers of any volume. It is asked only if the records are incomplete.
+   */
   readonly hasDataPlane: () => Promise<boolean>;
 }
 
 /**
- * Checks whether the node ID can change. If records still use the former ID, this host could neither serve nor attach its own volumes, so it may only list them. Returns that reason, or null.
+ * Checks whether the node ID can change. If records still use the former ID, this host could neither serve
+ * nor attach its own volumes, so it may only list them. Returns that reason, or null.
  */
 export async function renameProblem(
   records: Pick<VolumeRecords, 'complete' | 'volumesOn'>,
@@ -84,7 +94,10 @@ export async function renameProblem(
   );
 }
 
-/** Stores the ID of the host's new cluster. Does nothing if the host has no identity yet: the start creates it later. */
+/**
+ * Stores the ID of the host's new cluster. Does nothing if the host has no identity yet: the start creates it
+ * later.
+ */
 export async function saveCluster(paths: IdentityPath, cluster: string): Promise<void> {
   const kept = await read(paths);
   if (kept) await saveNodeIdentity(paths, { ...kept, cluster });

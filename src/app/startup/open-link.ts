@@ -1,4 +1,7 @@
-/** Decides how the link of this host recognizes other hosts, and whether it listens. That depends on where the records are. */
+/**
+ * Decides how the link of this host recognizes other hosts, and whether it listens. That depends on where the
+ * records are.
+ */
 import { linkPortOf } from '../../cluster/members/membership.js';
 import { knownPeers } from '../../cluster/members/peers.js';
 import type { OwnCluster } from '../../cluster/own-cluster.js';

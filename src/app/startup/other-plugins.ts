@@ -1,16 +1,22 @@
-/** A user who has forgotten `--alias` installs the plugin again, and then has two. They must not work on one state directory. */
+/**
+ * A user who has forgotten `--alias` installs the plugin again, and then has two. They must not work on one
+ * state directory.
+ */
 import { readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { unlessMissing } from '../../lib/files.js';
 import { isLive } from '../../lib/unix-server.js';
 
-/** On the host, Docker has a directory for each plugin here. A plugin sees its own directory at the same path. */
+/**
+ * On the host, Docker has a directory for each plugin here. A plugin sees its own directory at the same path.
+ */
 const SOCKETS = '/run/docker/plugins';
 const SOCKET = 'openebs.sock';
 
 /**
- * Checks that no other installation has begun to listen before this one. Needs no engine, which does not answer during a boot.
+ * Checks that no other installation has begun to listen before this one. Needs no engine, which does not
+ * answer during a boot.
  * @param view converts a path on the host to the path in this process
  * @param ownSocket the socket at which this process listens
  * @throws `unavailable` with the remedy

@@ -21,7 +21,10 @@ import type { ClusterExtension } from '../../cluster/extension.js';
 export interface SharedState {
   readonly state: State;
   readonly location: StateLocation;
-  /** Starts the plugin's own etcd if it does not run, or checks the file. For the user's etcd, reads its certificates again. */
+  /**
+   * Starts the plugin's own etcd if it does not run, or checks the file. For the user's etcd, reads its
+   * certificates again.
+   */
   readonly ensureAvailable: (ctx: Ctx) => Promise<void>;
   /** The cluster of the plugin's own etcd; null with the user's etcd, or without any. */
   readonly cluster: OwnCluster | null;
@@ -30,7 +33,8 @@ export interface SharedState {
 type SharedStateParts = Pick<OwnClusterParts, 'paths' | 'roles' | 'image' | 'cluster'>;
 
 /**
- * Connects to shared state as the settings say. If CLUSTER was changed while volumes exist, each call of the result fails.
+ * Connects to shared state as the settings say. If CLUSTER was changed while volumes exist, each call of the
+ * result fails.
  */
 export async function connectState(ctx: Ctx, config: Config, parts: SharedStateParts): Promise<SharedState> {
   const { endpoints } = config.etcd;
@@ -68,7 +72,8 @@ async function connectLocal({ paths, roles }: SharedStateParts): Promise<SharedS
     location: { none: true, own: false, endpoints: [] },
     async ensureAvailable(caller) {
       await state.get(caller, keys.cluster);
-      // Removes the etcd container from before the change to CLUSTER=none: no volume needs it. Its data stays on disk.
+      // Removes the etcd container from before the change to CLUSTER=none: no volume needs it. Its data stays
+      // on disk.
       const { present } = await roles.observe(caller, ETCD_CONTAINER);
       if (present) await roles.remove(caller, ETCD_CONTAINER, 0);
     },
@@ -139,8 +144,8 @@ async function connectOwn(ctx: Ctx, config: Config, parts: SharedStateParts): Pr
 }
 
 /**
- * Returns the settings that apply in a cluster. If other hosts can join, targets listen at the address that those hosts reach,
- * unless TARGET_ADDRESS names another one.
+ * Returns the settings that apply in a cluster. If other hosts can join, targets listen at the address that
+ * those hosts reach, unless TARGET_ADDRESS names another one.
  */
 export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null): Config {
   const { advertise = null } = cluster?.membership() ?? {};
@@ -149,8 +154,8 @@ export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null
 }
 
 /**
- * Opens the record cache, and guards shared state with it. If they belong to different clusters and the cache has volumes,
- * shared state rejects reads and writes.
+ * Opens the record cache, and guards shared state with it. If they belong to different clusters and the cache
+ * has volumes, shared state rejects reads and writes.
  */
 export async function openRecords(
   ctx: Ctx,

@@ -13,8 +13,9 @@ type Location = Config['cluster'];
 const storedShape = z.object({ cluster: z.enum(['etcd', 'none']) });
 
 /**
- * Prevents a change of the setting CLUSTER from hiding volumes: it decides whether records are in etcd or in a file. So the
- * plugin stores on this host where the records are, and rejects a change while there are volumes.
+ * Prevents a change of the setting CLUSTER from hiding volumes: it decides whether records are in etcd or in
+ * a file. So the plugin stores on this host where the records are, and rejects a change while there are
+ * volumes.
  * @returns an error if volumes would be hidden
  * @throws AppError if the stored location is damaged
  */

@@ -17,8 +17,8 @@ export interface TimeoutOption {
 export interface Change {
   request(timeoutMs: number): Promise<ClusterChange>;
   /**
-   * Describes for the user what is in progress; null if everything is done. `seen` may still come from the old process, which
-   * answers until it stops.
+   * Describes for the user what is in progress; null if everything is done. `seen` may still come from the
+   * old process, which answers until it stops.
    */
   missing(seen: ClusterMessage, answer: ClusterChange): string | null;
 }
@@ -26,7 +26,8 @@ export interface Change {
 const ANSWER_MS = CLUSTER_CHANGE_MS + 30_000;
 
 /**
- * Requests a change that restarts the plugin, then polls until the change is complete. Waits up to `--timeout`.
+ * Requests a change that restarts the plugin, then polls until the change is complete. Waits up to
+ * `--timeout`.
  * @throws Failure if the plugin refuses the change or does not complete it in time
  */
 export async function changeCluster(
@@ -34,7 +35,8 @@ export async function changeCluster(
   context: CommandContext,
   change: Change,
 ): Promise<ClusterMessage> {
-  // The installer does this too, but the plugin may have been installed with `docker plugin install`. A failure does not affect the change.
+  // The installer does this too, but the plugin may have been installed with `docker plugin install`. A
+  // failure does not affect the change.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const answer = await change.request(ANSWER_MS);
   return waitFor(context, {
@@ -47,8 +49,8 @@ export async function changeCluster(
 }
 
 /**
- * Returns the output of a command that has changed the cluster of this host. The text leaves out its role in etcd, which the
- * plugin may still change.
+ * Returns the output of a command that has changed the cluster of this host. The text leaves out its role in
+ * etcd, which the plugin may still change.
  * @param what follows the name of the host
  */
 export function showMembership({ id, node, formation }: ClusterMessage, what: string): Output {

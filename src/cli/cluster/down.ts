@@ -1,6 +1,6 @@
 /**
- * Takes the cluster down: requests it, then polls until all hosts have stopped their volumes and this host's plugin is
- * disabled.
+ * Takes the cluster down: requests it, then polls until all hosts have stopped their volumes and this host's
+ * plugin is disabled.
  */
 import { existsSync } from 'node:fs';
 import type { InputOf } from '../../admin/contract.js';
@@ -50,7 +50,8 @@ async function waitUntilDown(
 ): Promise<Teardown> {
   /** The same request starts the teardown and returns its progress. */
   const send = (limitMs?: number) => context.admin.post('/v1/cluster/down', request, limitMs);
-  // `waitFor` retries after every failure, but a refusal must end the command: so the first request is sent here.
+  // `waitFor` retries after every failure, but a refusal must end the command: so the first request is sent
+  // here.
   let last = await send();
   await waitFor(context, {
     timeoutMs,
@@ -61,7 +62,8 @@ async function waitUntilDown(
       } catch (reason) {
         const isGone = reason instanceof Failure && reason.exitCode === exitCodes.unreachable;
         if (!isGone || last.waitingFor.length > 0) throw reason;
-        // The plugin stops as soon as all hosts have stopped their volumes. From then on the engine shows whether it is disabled.
+        // The plugin stops as soon as all hosts have stopped their volumes. From then on the engine shows
+        // whether it is disabled.
         return { isOff: (await findPlugin(context.engine).catch(() => null))?.Enabled !== true };
       }
     },
@@ -75,8 +77,9 @@ async function waitUntilDown(
 }
 
 /**
- * Asks for the cluster, and resolves to null if a teardown has disabled the plugin of this host. If a user has disabled it by
- * hand, the other hosts may still run. A teardown writes finished-teardown.json, or with `--purge` removes it and node.json.
+ * Asks for the cluster, and resolves to null if a teardown has disabled the plugin of this host. If a user
+ * has disabled it by hand, the other hosts may still run. A teardown writes finished-teardown.json, or with
+ * `--purge` removes it and node.json.
  */
 async function clusterUnlessDown(context: CommandContext, purge: boolean): Promise<ClusterMessage | null> {
   try {

@@ -15,8 +15,8 @@ interface InitOptions extends TimeoutOption {
 }
 
 /**
- * Runs `cluster init`. If it runs again with the same address, it only creates another token. With another address, it moves
- * this host there, and creates a token only for `--hosts`.
+ * Runs `cluster init`. If it runs again with the same address, it only creates another token. With another
+ * address, it moves this host there, and creates a token only for `--hosts`.
  */
 export const initCluster: Run<InitOptions> = async (call, context) => {
   const { advertise: address, voters, hosts } = call.options;

@@ -31,7 +31,10 @@ export const joinCluster: Run<JoinOptions> = async (call, context) => {
   return showMembership(cluster, 'has joined the cluster. To see all hosts: docker openebs status');
 };
 
-/** `-` reads the token from standard input, which keeps it out of the list of processes and of the shell's history. */
+/**
+ * `-` reads the token from standard input, which keeps it out of the list of processes and of the shell's
+ * history.
+ */
 async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): Promise<string> {
   if (given !== '-') return given;
   if (context.input.isTerminal) context.printError('token: ');

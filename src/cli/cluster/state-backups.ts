@@ -6,7 +6,10 @@ import { LOG_COMMAND } from '../unreachable.js';
 /** This is enough for a large etcd on a slow disk. */
 const BACKUP_MS = 300_000;
 
-/** Runs `cluster state-backup`. Standard output has only the path, so that a script can pass it to `cluster state-backup restore`. */
+/**
+ * Runs `cluster state-backup`. Standard output has only the path, so that a script can pass it to `cluster
+ * state-backup restore`.
+ */
 export const makeStateBackup: Run = async (_call, context) => {
   const [created] = (await context.admin.post('/v1/cluster/state-backups', {}, BACKUP_MS)).backups;
   if (created === undefined)

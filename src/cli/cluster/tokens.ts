@@ -48,9 +48,9 @@ export function requestToken(
 }
 
 /**
- * Explains how to join, on standard error, and returns the lines to show below that. The command and the token are on separate
- * lines, because other users can see the arguments of a command in the list of processes. If both lines are pasted into a
- * terminal, the command reads the token.
+ * Explains how to join, on standard error, and returns the lines to show below that. The command and the
+ * token are on separate lines, because other users can see the arguments of a command in the list of
+ * processes. If both lines are pasted into a terminal, the command reads the token.
  */
 export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewToken): string {
   const who = hosts === 1 ? 'One more host' : `${String(hosts)} new hosts`;

@@ -2,8 +2,9 @@
 import type { Run } from '../command.js';
 
 /**
- * The script of `docker completion` asks plugins for candidates, but the older script that Debian ships does not. So these
- * scripts complete the words after `docker openebs`, and leave everything else to the script that was loaded before.
+ * The script of `docker completion` asks plugins for candidates, but the older script that Debian ships does
+ * not. So these scripts complete the words after `docker openebs`, and leave everything else to the script
+ * that was loaded before.
  */
 const bash = `# completion of "docker openebs" in bash:  source <(docker openebs completion bash)
 declare -F _completion_loader >/dev/null && _completion_loader docker 2>/dev/null

@@ -1,6 +1,7 @@
 /**
- * Shell completion. Docker calls `__complete openebs WORDS... BEGINNING` and expects the format of the library cobra: one
- * candidate per line, optionally a tab and a description, and a last line with a colon and a number whose bits are flags.
+ * Shell completion. Docker calls `__complete openebs WORDS... BEGINNING` and expects the format of the
+ * library cobra: one candidate per line, optionally a tab and a description, and a last line with a colon and
+ * a number whose bits are flags.
  */
 import * as commander from 'commander';
 import type { AdminClient } from '../clients.js';

@@ -1,4 +1,7 @@
-/** How a command is declared. Parsing, help, completion and the tables in docs/command.md all follow from that. */
+/**
+ * How a command is declared. Parsing, help, completion and the tables in docs/command.md all follow from
+ * that.
+ */
 import type { Call, CommonOptions, Run } from '../command.js';
 import { always, text, type ValueType } from './values.js';
 
@@ -14,8 +17,8 @@ export interface Command {
   readonly arguments?: readonly Argument[];
   readonly options?: OptionTable;
   /**
-   * Set if the members of the group docker can run the command; a function decides that for each call. It may then call only
-   * routes that have `isReadOnly`. All other commands need root.
+   * Set if the members of the group docker can run the command; a function decides that for each call. It may
+   * then call only routes that have `isReadOnly`. All other commands need root.
    */
   readonly isReadOnly?: true | ((call: Call) => boolean);
   /** Loads the code only when the command runs, so that the program starts fast. */
@@ -54,7 +57,9 @@ interface CommandWithOptions<Options> extends Omit<Command, 'options' | 'isReadO
   load(): Promise<Run<Options>>;
 }
 
-/** Declares a command that has options. The compiler checks that they are exactly those that its code reads. */
+/**
+ * Declares a command that has options. The compiler checks that they are exactly those that its code reads.
+ */
 export function withOptions<Options>(command: CommandWithOptions<Options>): Command {
   return command as Command;
 }

@@ -1,6 +1,6 @@
 /**
- * The docker command passes its own flags on to a plugin, before the plugin's name: `-H unix:///x openebs volume ls`. They
- * select the engine.
+ * The docker command passes its own flags on to a plugin, before the plugin's name: `-H unix:///x openebs
+ * volume ls`. They select the engine.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -69,8 +69,10 @@ export function splitGlobals(args: readonly string[]): SplitArguments {
 }
 
 /**
- * Returns the address of the engine that docker uses: from its flags, else the environment, else the current context.
- * @throws Failure `usage` if that context does not exist. Newer versions of docker leave this check to the plugin.
+ * Returns the address of the engine that docker uses: from its flags, else the environment, else the current
+ * context.
+ * @throws Failure `usage` if that context does not exist. Newer versions of docker leave this check to the
+ * plugin.
  */
 export function engineEndpoint(globals: DockerGlobals, env: Environment): string {
   const named = firstGiven(globals.host, globals.context === undefined ? env['DOCKER_HOST'] : undefined);

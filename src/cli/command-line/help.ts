@@ -1,4 +1,6 @@
-/** Lays out the help as docker does. The layout of commander would list only the first word of each command. */
+/**
+ * Lays out the help as docker does. The layout of commander would list only the first word of each command.
+ */
 import { facts } from '../output/table.js';
 import { beginsWith, type CommandTable } from './command-table.js';
 import {

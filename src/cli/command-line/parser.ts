@@ -1,4 +1,6 @@
-/** Reads the command line with commander, which gets one subcommand for each word in the name of a command. */
+/**
+ * Reads the command line with commander, which gets one subcommand for each word in the name of a command.
+ */
 import * as commander from 'commander';
 import { nearest, quote } from '../../lib/text.js';
 import { type Call, exitCodes, Failure } from '../command.js';
@@ -86,7 +88,8 @@ class Subcommand extends commander.Command {
     return helpOf(this.#table, this.#words);
   }
 
-  // Commander calls the next three methods to report wrong usage. Its types do not list them, so tests check each message.
+  // Commander calls the next three methods to report wrong usage. Its types do not list them, so tests check
+  // each message.
 
   unknownOption(typed: string): void {
     // A group reports the first wrong word itself, which is more often a command than an option.

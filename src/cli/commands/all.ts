@@ -1,4 +1,6 @@
-/** Collects the commands. A group of the core is declared in a file of this folder, and named in a section. */
+/**
+ * Collects the commands. A group of the core is declared in a file of this folder, and named in a section.
+ */
 import { CommandTable } from '../command-line/command-table.js';
 import type { Command } from '../command-line/declaration.js';
 import type { CliExtension, CommandGroup } from '../extension.js';

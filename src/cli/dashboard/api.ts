@@ -1,5 +1,6 @@
 /**
- * All requests that the page can make. The page has no direct access to the admin socket, so its secret cannot be used to destroy data or to read a key.
+ * All requests that the page can make. The page has no direct access to the admin socket, so its secret
+ * cannot be used to destroy data or to read a key.
  */
 import type { AdminClient } from '../clients.js';
 import { eventRow } from '../events.js';

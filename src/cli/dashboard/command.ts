@@ -1,4 +1,7 @@
-/** The command `dashboard`. The plugin has no part in serving the page, so nothing listens after the command has ended. */
+/**
+ * The command `dashboard`. The plugin has no part in serving the page, so nothing listens after the command
+ * has ended.
+ */
 import { hostname } from 'node:os';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { span } from '../output/table.js';

@@ -1,4 +1,7 @@
-/** What the server of the dashboard sends to its page. Hosts have their names, and times are in the format of RFC 3339. */
+/**
+ * What the server of the dashboard sends to its page. Hosts have their names, and times are in the format of
+ * RFC 3339.
+ */
 import type { OperationMessage, VolumeMessage } from '../../admin/messages.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
 import type { Finding } from '../status/finding.js';

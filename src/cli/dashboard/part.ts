@@ -4,13 +4,17 @@ import type { AdminClient } from '../clients.js';
 import type { Documents } from '../status/finding.js';
 import type { Layout, ProjectColumn, ProjectRow, VolumeNotes } from './messages.js';
 
-/** The handlers, by method and path: `GET /api/overview`. Each returns a JSON value, or rejects with a message for the user. */
+/**
+ * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value, or rejects with a message
+ * for the user.
+ */
 export type Api = Readonly<Record<string, (query: Readonly<Record<string, string>>) => Promise<unknown>>>;
 
 export interface DashboardPart {
   readonly layout?: Partial<Layout>;
   /**
-   * The handlers that its layout names. Anybody with the page's secret can call them, so none may destroy data or read a key.
+   * The handlers that its layout names. Anybody with the page's secret can call them, so none may destroy
+   * data or read a key.
    */
   readonly createApi?: (admin: AdminClient) => Api;
   /** Runs for each overview, every few seconds. A failed request must not hide the rest. */

@@ -1,6 +1,7 @@
 /**
- * The HTTP server of the dashboard. Each user of the host and each site in the browser can reach its port, so all data needs the secret.
- * The page sends that in a header. A cookie would also go to other ports of 127.0.0.1, and with the requests of other sites.
+ * The HTTP server of the dashboard. Each user of the host and each site in the browser can reach its port, so
+ * all data needs the secret. The page sends that in a header. A cookie would also go to other ports of
+ * 127.0.0.1, and with the requests of other sites.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
@@ -55,7 +56,8 @@ const HEADERS = {
 };
 
 /**
- * Checks the Host header against DNS rebinding, in which a site's own name resolves to 127.0.0.1. Any port is allowed, because an SSH tunnel can use another one.
+ * Checks the Host header against DNS rebinding, in which a site's own name resolves to 127.0.0.1. Any port is
+ * allowed, because an SSH tunnel can use another one.
  */
 const LOOPBACK = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/;
 const SECRET_HEADER = /^authorization: Bearer (\S+)\r$/im;
@@ -92,7 +94,10 @@ export async function serveDashboard(settings: DashboardSettings): Promise<Dashb
   return { link: `http://127.0.0.1:${String(port)}/#secret=${secret}`, port, ended };
 }
 
-/** Returns the answers that need no secret. Slow readers share their buffers: Node would copy a string for each of them. */
+/**
+ * Returns the answers that need no secret. Slow readers share their buffers: Node would copy a string for
+ * each of them.
+ */
 function filesOf({ script, style }: DashboardSettings): ReadonlyMap<string, Answer> {
   const file = (type: string, text: string) => ({ status: 200, type, body: Buffer.from(text) });
   return new Map([

@@ -10,8 +10,8 @@ export function shareCalls<Value>(read: () => Promise<Value>): () => Promise<Val
 }
 
 /**
- * Returns a function that answers with the last value of a slow `read`, and renews it in the background once it is `everyMs` old.
- * It waits for a new value if the last one is four times as old. `read` must not reject.
+ * Returns a function that answers with the last value of a slow `read`, and renews it in the background once
+ * it is `everyMs` old. It waits for a new value if the last one is four times as old. `read` must not reject.
  */
 export function keepRecent<Value>(read: () => Promise<Value>, everyMs: number): () => Promise<Value> {
   let last: { readonly value: Value; readonly atMs: number } | null = null;

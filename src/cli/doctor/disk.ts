@@ -9,7 +9,10 @@ const STATE = '/var/lib/openebs';
 /** etcd allocates log files of this size, and exits if there is no space for the next one. */
 const MIN_FREE_BYTES = 64 * 2 ** 20;
 const LOW_FREE_BYTES = 2 ** 30;
-/** The types that statfs(2) reports for tmpfs and ramfs. The plugin also looks below overlays and devices (`checkPools`). */
+/**
+ * The types that statfs(2) reports for tmpfs and ramfs. The plugin also looks below overlays and devices
+ * (`checkPools`).
+ */
 const MEMORY_TYPES = [0x01021994, 0x858458f6];
 
 /**

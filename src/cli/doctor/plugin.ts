@@ -88,7 +88,10 @@ export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check
   );
 }
 
-/** Checks for volumes with errors. It returns nothing if the plugin does not answer: `checkAdminSocket` reports that. */
+/**
+ * Checks for volumes with errors. It returns nothing if the plugin does not answer: `checkAdminSocket`
+ * reports that.
+ */
 export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answer = await admin.get('/v1/volumes').catch(() => null);
   if (answer === null) return [];
@@ -99,8 +102,8 @@ export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Che
 }
 
 /**
- * Checks the other hosts of the cluster. The plugin contacts them, because it has the certificates. Empty if there are no other
- * hosts, or if the plugin does not answer: the check of the admin socket reports that.
+ * Checks the other hosts of the cluster. The plugin contacts them, because it has the certificates. Empty if
+ * there are no other hosts, or if the plugin does not answer: the check of the admin socket reports that.
  */
 export async function checkOtherHosts(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answers = Promise.all([

@@ -70,7 +70,8 @@ export function judgePorts(
     return etcd === null ? [volumes] : [judgeEtcdPorts(etcd, all), volumes];
   };
   if (isRoot) return judge(listeners);
-  // A user without root cannot see the plugin's processes. So a problem is certain only if it remains when all unknown listeners count as the plugin's.
+  // A user without root cannot see the plugin's processes. So a problem is certain only if it remains when
+  // all unknown listeners count as the plugin's.
   const atBest = judge(listeners.map((one) => ({ ...one, isOurs: one.isOurs || one.pid === 0 })));
   const atWorst = judge(listeners);
   return atBest.map((check, index) =>

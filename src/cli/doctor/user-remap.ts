@@ -1,4 +1,7 @@
-/** Checks whether the options `uid` and `gid` of volumes mean the users of containers on an engine with userns-remap. */
+/**
+ * Checks whether the options `uid` and `gid` of volumes mean the users of containers on an engine with
+ * userns-remap.
+ */
 import { readFile } from 'node:fs/promises';
 import { REMAPPED_IDS, type RemapFacts, remappedRootOf } from '../../docker/user-remap.js';
 import { type Check, ok, warn } from '../../dataplane/host-checks/check.js';

@@ -1,6 +1,6 @@
 /**
- * A plugin in a folder, in the format of a registry: `manifest.json` and the files that it refers to, named after their
- * checksums. plugin/release/pack.sh creates the folder.
+ * A plugin in a folder, in the format of a registry: `manifest.json` and the files that it refers to, named
+ * after their checksums. plugin/release/pack.sh creates the folder.
  */
 import { createReadStream } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
@@ -54,9 +54,10 @@ function fileOf(folder: string, digest: string): string {
 const TAG = 'release';
 
 /**
- * Serves this plugin from a registry while `act` runs, because Docker can replace a plugin that is in use only from a registry.
- * The registry listens on loopback, where Docker requires no TLS. Protocol: OCI distribution specification, pull.
- * The name of the repository contains a secret, so that other users of the host cannot keep the registry busy.
+ * Serves this plugin from a registry while `act` runs, because Docker can replace a plugin that is in use
+ * only from a registry. The registry listens on loopback, where Docker requires no TLS. Protocol: OCI
+ * distribution specification, pull. The name of the repository contains a secret, so that other users of the
+ * host cannot keep the registry busy.
  * @param act gets the argument for `docker plugin install`
  */
 export async function whileServed(

@@ -1,6 +1,6 @@
 /**
- * Installs the optional Ceph client, which is a second file of a release. The release has the checksum of its content, so the file may
- * come from a directory to which other users can write.
+ * Installs the optional Ceph client, which is a second file of a release. The release has the checksum of its
+ * content, so the file may come from a directory to which other users can write.
  */
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -30,7 +30,8 @@ export interface CephClientPlaces {
   /** The root directory of the host. */
   readonly root: string;
   /**
-   * The host runs a client. It may have pulled that client from a registry, which a plugin from the archive cannot do.
+   * The host runs a client. It may have pulled that client from a registry, which a plugin from the archive
+   * cannot do.
    */
   readonly isRunning?: boolean;
 }
@@ -38,7 +39,8 @@ export interface CephClientPlaces {
 /**
  * Installs the client of this release beside those of other versions, if its file is there. Idempotent.
  * @returns its directory; null if the host stays without a client
- * @throws Failure, and changes nothing, if the file is not that of this release, or if the host would lose its client
+ * @throws Failure, and changes nothing, if the file is not that of this release, or if the host would lose
+ * its client
  */
 export async function installCephClient(places: CephClientPlaces): Promise<string | null> {
   const { folder, named, root } = places;
@@ -76,7 +78,8 @@ async function hasClient({ root, isRunning }: CephClientPlaces): Promise<boolean
 }
 
 /**
- * Rejects an upgrade that would leave this host without a Ceph client, because the plugin could then not mount its Ceph volumes.
+ * Rejects an upgrade that would leave this host without a Ceph client, because the plugin could then not
+ * mount its Ceph volumes.
  */
 async function rejectIfClientIsNeeded(places: CephClientPlaces, source: string): Promise<null> {
   if (!(await hasClient(places))) return null;

@@ -64,7 +64,10 @@ async function warnWithoutCommand(context: CommandContext): Promise<void> {
     );
 }
 
-/** Warns of each problem of the pools, such as a state directory in memory, and returns the last line of the output. */
+/**
+ * Warns of each problem of the pools, such as a state directory in memory, and returns the last line of the
+ * output.
+ */
 export async function describeInstalled(context: CommandContext, version: string): Promise<string> {
   const answer = await context.admin.get('/v1/pools/problems').catch(() => null);
   const problems = answer?.problems ?? [];

@@ -1,4 +1,7 @@
-/** Client for managed plugins in Docker's API. Each method rejects with a Failure that has Docker's error message. */
+/**
+ * Client for managed plugins in Docker's API. Each method rejects with a Failure that has Docker's error
+ * message.
+ */
 import { stat } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseDuration } from '../../lib/duration.js';
@@ -116,9 +119,9 @@ function callSeconds(settings: readonly string[]): number {
 }
 
 /**
- * Waits until Docker has cleaned up after a failed start. Docker retries such a start once, and stops the plugin some seconds
- * later, even if it works by then. The cleanup is complete when the directory of the plugin's socket has been missing for a
- * second.
+ * Waits until Docker has cleaned up after a failed start. Docker retries such a start once, and stops the
+ * plugin some seconds later, even if it works by then. The cleanup is complete when the directory of the
+ * plugin's socket has been missing for a second.
  */
 async function untilGone(directory: string): Promise<void> {
   const end = performance.now() + SETTLE_MS;
@@ -129,7 +132,9 @@ async function untilGone(directory: string): Promise<void> {
   }
 }
 
-/** After a failed start, Docker needs some seconds to clean up. Retries while it refuses to start the plugin. */
+/**
+ * After a failed start, Docker needs some seconds to clean up. Retries while it refuses to start the plugin.
+ */
 async function retryWhileBusy(enable: () => Promise<unknown>): Promise<void> {
   for (let left = 20; ; left -= 1) {
     try {

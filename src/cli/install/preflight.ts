@@ -8,7 +8,8 @@ import { settingsOf } from '../engine-client.js';
 import type { ManagedPlugin } from './plugins.js';
 
 /**
- * Runs the checks of `doctor` with the settings that the plugin will have, and prints the problems. They do not stop an upgrade, because the upgrade may fix them.
+ * Runs the checks of `doctor` with the settings that the plugin will have, and prints the problems. They do
+ * not stop an upgrade, because the upgrade may fix them.
  * @param given each written as `NAME=VALUE`
  * @param before the installed plugin; null if there is none
  * @throws Failure if a check fails on a host without the plugin

@@ -66,14 +66,14 @@ export async function finishStart(call: Call, context: CommandContext): Promise<
 }
 
 /**
- * If the command is interrupted while it replaces the plugin, the plugin can stay disabled. So the first signal only prints a
- * warning.
+ * If the command is interrupted while it replaces the plugin, the plugin can stay disabled. So the first
+ * signal only prints a warning.
  */
 function warnBeforeInterruption(context: CommandContext): void {
   // The terminal may be closed: ignore write errors.
   process.stderr.on('error', () => undefined);
-  // Ignore every SIGHUP, not only the first: when a terminal closes, the shell sends one, and the kernel sends another when the
-  // shell ends.
+  // Ignore every SIGHUP, not only the first: when a terminal closes, the shell sends one, and the kernel
+  // sends another when the shell ends.
   process.on('SIGHUP', () => undefined);
   for (const signal of ['SIGINT', 'SIGTERM'] as const)
     process.once(signal, () => {
@@ -84,7 +84,10 @@ function warnBeforeInterruption(context: CommandContext): void {
     });
 }
 
-/** Restores the previous state after a failed start. Resolves to a failure that describes the error and the present state. */
+/**
+ * Restores the previous state after a failed start. Resolves to a failure that describes the error and the
+ * present state.
+ */
 async function rollBack(installer: Installer, before: ManagedPlugin | null, cause: Error): Promise<Failure> {
   // Read this first, because the next start removes the file.
   const rejected = await readRejectedSettings();

@@ -24,8 +24,8 @@ export interface PluginState {
 }
 
 /**
- * Waits while the plugin starts, because `docker plugin install` returns before it is usable. After the time limit, the next
- * request of the command reports what is wrong.
+ * Waits while the plugin starts, because `docker plugin install` returns before it is usable. After the time
+ * limit, the next request of the command reports what is wrong.
  * @throws Failure if the plugin does not run, or if its start is blocked
  */
 export async function untilStarted(context: CommandContext): Promise<void> {
@@ -50,13 +50,15 @@ export async function untilStarted(context: CommandContext): Promise<void> {
 }
 
 /**
- * Waits until volumes can be created and mounted. If etcd is unavailable, the new plugin stays: the old one would not help.
+ * Waits until volumes can be created and mounted. If etcd is unavailable, the new plugin stays: the old one
+ * would not help.
  */
 export function untilUsable(context: CommandContext): Promise<PluginState> {
   return waitFor(context, {
     timeoutMs: USABLE_MS,
     poll: async (pollMs) => ({
-      // Read the image first: if the old container is gone by now, the next answer must come from the new one.
+      // Read the image first: if the old container is gone by now, the next answer must come from the new
+      // one.
       etcdImage: await readEtcdImage(context),
       cluster: await context.admin.get('/v1/cluster', {}, pollMs),
       health: await context.admin.get('/v1/health', {}, pollMs),
@@ -79,7 +81,10 @@ async function readEtcdImage({ engine }: CommandContext): Promise<string | null>
   return variables.find((text) => text.startsWith(IMAGE_VARIABLE))?.slice(IMAGE_VARIABLE.length) ?? null;
 }
 
-/** A host that runs alone replaces its etcd as soon as it has the new image. In a cluster, the other members answer meanwhile. */
+/**
+ * A host that runs alone replaces its etcd as soon as it has the new image. In a cluster, the other members
+ * answer meanwhile.
+ */
 function isEtcdAboutToRestart({ etcdImage, cluster, health }: PluginState): boolean {
   return cluster.formation?.role === 'alone' && etcdImage !== null && etcdImage !== health.image?.current;
 }

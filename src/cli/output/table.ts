@@ -37,7 +37,10 @@ function pad(text: string, width: number): string {
   return text + ' '.repeat(Math.max(0, width - widthOf(text)));
 }
 
-/** Formats a value as indented JSON. It escapes invisible characters as JSON does, so that `plainLines` leaves the text alone. */
+/**
+ * Formats a value as indented JSON. It escapes invisible characters as JSON does, so that `plainLines` leaves
+ * the text alone.
+ */
 export function json(value: unknown): string {
   return `${escapeInvisible(JSON.stringify(value, null, 2))}\n`;
 }

@@ -1,6 +1,6 @@
 /**
- * `--format '{{.Name}}'`, as in docker's own commands. Supports only the common part of Go templates, because JavaScript has no
- * maintained library for them.
+ * `--format '{{.Name}}'`, as in docker's own commands. Supports only the common part of Go templates, because
+ * JavaScript has no maintained library for them.
  */
 import { plain, quote } from '../../lib/text.js';
 import { exitCodes, Failure } from '../command.js';
@@ -26,7 +26,8 @@ const functions: Readonly<Record<string, (...values: readonly unknown[]) => unkn
 };
 
 /**
- * Returns a function that formats objects: a line for each, or a table. It throws a Failure `usage` for an unknown field.
+ * Returns a function that formats objects: a line for each, or a table. It throws a Failure `usage` for an
+ * unknown field.
  * @throws Failure `usage` for an invalid template, with the reason
  */
 export function parseTemplate(source: string): (items: readonly unknown[]) => string {
@@ -85,13 +86,17 @@ function invalidTemplate(source: string, why: string): Failure {
   );
 }
 
-/** Reads a field by its path. It ignores case, because Docker's field names start with a capital letter and ours do not. */
+/**
+ * Reads a field by its path. It ignores case, because Docker's field names start with a capital letter and
+ * ours do not.
+ */
 function fieldOf(item: unknown, path: string): unknown {
   return path
     .split('.')
     .filter((name) => name !== '')
     .reduce<unknown>((value, name) => {
-      // The field is known even if its object is missing now, like the version of a plugin that does not answer.
+      // The field is known even if its object is missing now, like the version of a plugin that does not
+      // answer.
       if (value === null) return null;
       if (typeof value !== 'object') return undefined;
       return Object.entries(value).find(([key]) => key.toLowerCase() === name.toLowerCase())?.[1];

@@ -41,7 +41,10 @@ export interface Space {
   readonly freeBytes: number;
 }
 
-/** Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if none does. */
+/**
+ * Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if
+ * none does.
+ */
 export function cephSpaceOf({ hosts }: CephPoolView): Space {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
   return { sizeBytes, freeBytes };

@@ -12,7 +12,10 @@ import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volu
 import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
 import { observationFindings } from './registrator-findings.js';
 
-/** Returns the problems first, then the notes. In each group the most serious finding is first, because it may cause the others. */
+/**
+ * Returns the problems first, then the notes. In each group the most serious finding is first, because it may
+ * cause the others.
+ */
 export function findingsOf(documents: Status): Finding[] {
   const found = [
     ...diskFindings(documents),

@@ -1,9 +1,14 @@
-/** Containers of all hosts that wait for a volume, that the plugin does not start, or that have a dead device. */
+/**
+ * Containers of all hosts that wait for a volume, that the plugin does not start, or that have a dead device.
+ */
 import type { ContainerProblem } from '../../cluster/state/records.js';
 import { namesOfNodes } from '../nodes.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
-/** Reports the containers of all hosts. This host answers from memory, also without etcd; the others through their records. */
+/**
+ * Reports the containers of all hosts. This host answers from memory, also without etcd; the others through
+ * their records.
+ */
 export function* waitingContainerFindings({ health, nodes: { nodes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
   for (const problem of health.containers ?? []) yield* findingOf(problem, null);

@@ -1,4 +1,7 @@
-/** Finds problems of the etcd members: which are down, what that means for the cluster, and what the plugin does about it. */
+/**
+ * Finds problems of the etcd members: which are down, what that means for the cluster, and what the plugin
+ * does about it.
+ */
 import type { FormationMessage, NodeMessage } from '../../admin/messages.js';
 import type { MemberReport } from '../../cluster/members/formation-view.js';
 import { few } from '../../lib/text.js';
@@ -40,7 +43,9 @@ function analyze(formation: FormationMessage, documents: Documents): Analysis {
   };
 }
 
-/** Reports alarms and the problems of members. On a host that others cannot join yet, one member is normal. */
+/**
+ * Reports alarms and the problems of members. On a host that others cannot join yet, one member is normal.
+ */
 export function* formationFindings(documents: Documents): Generator<Finding> {
   const { formation } = documents.cluster;
   if (formation === undefined) return;
@@ -62,7 +67,8 @@ export function* formationFindings(documents: Documents): Generator<Finding> {
 }
 
 /**
- * Reports a lost majority as the reason why etcd is not usable. Returns undefined if the members are not the cause.
+ * Reports a lost majority as the reason why etcd is not usable. Returns undefined if the members are not the
+ * cause.
  * @param why the error that this host got
  */
 export function majorityLost(documents: Documents, why: string): Finding | undefined {
@@ -113,8 +119,8 @@ const alarms: ReadonlyMap<string, Finding> = new Map([
 ]);
 
 /**
- * Reports the certificate authority if it expires in fewer days than this. Once expired, it cannot be rotated while the cluster
- * runs, because the hosts no longer trust each other.
+ * Reports the certificate authority if it expires in fewer days than this. Once expired, it cannot be rotated
+ * while the cluster runs, because the hosts no longer trust each other.
  */
 const AUTHORITY_DAYS = { note: 365, problem: 30 };
 
@@ -231,7 +237,10 @@ function canRunEtcd({ state, drained }: NodeMessage): boolean {
   return state === 'alive' && !drained;
 }
 
-/** Returns how many hosts will run etcd: the largest odd number that `wanted` and the available hosts allow, but at least one. */
+/**
+ * Returns how many hosts will run etcd: the largest odd number that `wanted` and the available hosts allow,
+ * but at least one.
+ */
 export function votersFor(wanted: number, nodes: readonly NodeMessage[]): number {
   const most = Math.min(wanted, nodes.filter(canRunEtcd).length);
   return Math.max(1, most % 2 === 0 ? most - 1 : most);
@@ -251,7 +260,8 @@ function* voterCount({ formation, voters, down, doing, documents }: Analysis): G
   if (doing !== null) yield note('etcd', `${numbers}; in progress: ${doing}`);
   else if (have < votersFor(formation.voters, documents.nodes.nodes))
     yield note('etcd', `${numbers}; another host gets a member soon`);
-  // An even number is a risk: 4 voters tolerate only one failure, like 3, but have one more voter that can fail.
+  // An even number is a risk: 4 voters tolerate only one failure, like 3, but have one more voter that can
+  // fail.
   else if (have % 2 === 0)
     yield wrong('etcd', `${numbers}; ${risk}`, isTooMany ? 'nothing: the plugin removes one voter' : invite);
   else yield note('etcd', `${numbers}; ${risk}`, isTooMany ? '' : invite);

@@ -33,12 +33,17 @@ export interface Status extends Documents {
   readonly taskNames?: Readonly<Record<string, string>>;
 }
 
-/** Asks for an answer that can take long. The dashboard reuses a recent one. Undefined: the request has failed. */
+/**
+ * Asks for an answer that can take long. The dashboard reuses a recent one. Undefined: the request has
+ * failed.
+ */
 export type ReadSlow = <Path extends PlainPath>(path: Path) => Promise<AnswerOf<'GET', Path> | undefined>;
 
 /** What a service can read for its part of the status. */
 export interface StatusSources {
-  /** `status` needs no root, so only routes with `isReadOnly` work. A failed request must not hide the rest. */
+  /**
+   * `status` needs no root, so only routes with `isReadOnly` work. A failed request must not hide the rest.
+   */
   readonly admin: AdminClient;
   readonly readSlow: ReadSlow;
   /** Still being read, so that the requests of a service need not wait for them. */

@@ -32,7 +32,10 @@ export function diskProblemOf(
   return nodes.nodes.find(({ id }) => id === node)?.diskProblem;
 }
 
-/** Reports hosts that are unavailable, stopped, duplicated or drained, pools that are full or not mounted, and different versions of the plugin. */
+/**
+ * Reports hosts that are unavailable, stopped, duplicated or drained, pools that are full or not mounted, and
+ * different versions of the plugin.
+ */
 export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
   for (const node of nodes) {

@@ -4,7 +4,9 @@ import { type Finding, wrong } from './finding.js';
 
 const NAME = 'openebs:latest';
 
-/** Reports each enabled plugin with another name. `plugins` are all installations of this plugin on the host. */
+/**
+ * Reports each enabled plugin with another name. `plugins` are all installations of this plugin on the host.
+ */
 export function pluginFindings(plugins: readonly InstalledPlugin[]): Finding[] {
   const hasAlias = plugins.some(({ Name }) => Name === NAME);
   return plugins

@@ -22,7 +22,10 @@ export function* observationFindings({ observed }: HealthMessage): Generator<Fin
 
 const MAX_PROBLEMS = 5;
 
-/** Reports what is not registered. These are mostly notes, because a mistake of one container is no fault of the host. */
+/**
+ * Reports what is not registered. These are mostly notes, because a mistake of one container is no fault of
+ * the host.
+ */
 function* unregisteredFindings({ problems: all }: RegistryMessage): Generator<Finding> {
   // etcd has findings of its own.
   const ofConsul = all.find(({ object, expected }) => object === 'consul' && !expected);

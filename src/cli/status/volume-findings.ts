@@ -68,7 +68,9 @@ export function* remoteUseFindings({ nodes, volumes }: Documents): Generator<Fin
 /** As long as the journal keeps the event. */
 const EARLY_DELETION_MS = 7 * 86_400_000;
 
-/** Reports the volumes that the plugin has lately purged before their time: one note for each host and cause. */
+/**
+ * Reports the volumes that the plugin has lately purged before their time: one note for each host and cause.
+ */
 export function* earlyDeletionFindings({ earlyDeletions }: Documents): Generator<Finding> {
   const recent = (earlyDeletions?.deletions ?? []).filter(
     ({ purgedAt }) => Date.now() - Date.parse(purgedAt) < EARLY_DELETION_MS,

@@ -1,13 +1,14 @@
 /**
- * The certificate authority on this host. `ca.crt`: all authorities that this host trusts, the signing one first. `ca.key`: the
- * key that signs. `successor.json`: this host's progress while the cluster rotates its authority.
+ * The certificate authority on this host. `ca.crt`: all authorities that this host trusts, the signing one
+ * first. `ca.key`: the key that signs. `successor.json`: this host's progress while the cluster rotates its
+ * authority.
  *
  * INVARIANTS
- * - Except for a rotation, the plugin creates an authority only once. Hosts trust only certificates from it, so a host that
- *   created a second one by mistake could not connect to the others. If the authority is damaged or incomplete, the plugin
- *   reports an error with the remedy.
- * - During a rotation the plugin replaces `successor.json` first, in one atomic write, and derives the other files from it. So
- *   after a crash the next start can complete the step.
+ * - Except for a rotation, the plugin creates an authority only once. Hosts trust only certificates from it,
+ *   so a host that created a second one by mistake could not connect to the others. If the authority is
+ *   damaged or incomplete, the plugin reports an error with the remedy.
+ * - During a rotation the plugin replaces `successor.json` first, in one atomic write, and derives the other
+ *   files from it. So after a crash the next start can complete the step.
  * - A rotation never goes back: the host never trusts a former authority again.
  */
 import { createPrivateKey, hash, X509Certificate } from 'node:crypto';
@@ -24,7 +25,10 @@ import { issueAuthority, newKeyPem, type Signer } from './issuer.js';
 export interface Authority extends Signer {
   readonly certificate: X509Certificate;
   readonly keyPem: Buffer;
-  /** Certificates of all trusted authorities, PEM. They are sorted, so that the text does not change when another authority signs. */
+  /**
+   * Certificates of all trusted authorities, PEM. They are sorted, so that the text does not change when
+   * another authority signs.
+   */
   readonly trusted: Buffer;
 }
 
@@ -42,7 +46,10 @@ const shape = z.object({
 });
 type StoredProgress = z.infer<typeof shape>;
 
-/** Returns the SHA-256 of a certificate (DER), hexadecimal. Join tokens and discovery identify an authority by it. */
+/**
+ * Returns the SHA-256 of a certificate (DER), hexadecimal. Join tokens and discovery identify an authority by
+ * it.
+ */
 export function fingerprintOf(pem: string | Buffer): string {
   return hash('sha256', new X509Certificate(pem).raw);
 }
@@ -82,7 +89,8 @@ export function readRotationProgress(directory: string): Promise<StoredProgress 
 }
 
 /**
- * Stores a step of a rotation on disk. The next `ensureAuthority` applies the step. Does nothing if this host has already completed the step, or trusts only the new authority.
+ * Stores a step of a rotation on disk. The next `ensureAuthority` applies the step. Does nothing if this host
+ * has already completed the step, or trusts only the new authority.
  */
 export async function saveRotationStep(
   directory: string,

@@ -1,7 +1,8 @@
 /**
- * The certificates of this host, signed by the authority of the cluster (authority.ts). A lost one is harmless: the plugin issues a new
- * one, with a new key, if the old one is missing, damaged, from another authority, without a needed address, or past two thirds of
- * its life. So after a crash between two files the next start issues what does not match.
+ * The certificates of this host, signed by the authority of the cluster (authority.ts). A lost one is
+ * harmless: the plugin issues a new one, with a new key, if the old one is missing, damaged, from another
+ * authority, without a needed address, or past two thirds of its life. So after a crash between two files the
+ * next start issues what does not match.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { chmod, mkdir } from 'node:fs/promises';
@@ -24,7 +25,9 @@ export interface Certificates {
   readonly ca: Buffer;
   /** The certificate of the authority that signs. */
   readonly authority: Buffer;
-  /** Key of that authority. A host that joins gets it too, so that each host can renew its own certificates. */
+  /**
+   * Key of that authority. A host that joins gets it too, so that each host can renew its own certificates.
+   */
   readonly caKey: Buffer;
   /** etcd and the link present it to their clients. It is valid for all addresses of this host. */
   readonly server: KeyPair;
@@ -41,7 +44,10 @@ export interface Certificates {
 const leafNames = ['server', 'peer', 'client', 'host'] as const;
 type LeafName = (typeof leafNames)[number];
 
-/** The server certificate is a client certificate too, because etcd's HTTP gateway uses it to call etcd's own gRPC port. */
+/**
+ * The server certificate is a client certificate too, because etcd's HTTP gateway uses it to call etcd's own
+ * gRPC port.
+ */
 const usages: Record<LeafName, readonly Usage[]> = {
   server: ['server', 'client'],
   peer: ['server', 'client'],
@@ -87,8 +93,9 @@ export async function ensureCertificates(
 const CERTIFICATES = /-----BEGIN CERTIFICATE-----[^]+?-----END CERTIFICATE-----/g;
 
 /**
- * Checks that the other side has proven to be the plugin of a host, and not another program with a certificate of the cluster.
- * It also checks the authority, which can have changed since the connection was opened.
+ * Checks that the other side has proven to be the plugin of a host, and not another program with a
+ * certificate of the cluster. It also checks the authority, which can have changed since the connection was
+ * opened.
  */
 export function isHost(socket: TLSSocket, { ca }: Pick<Certificates, 'ca'>): boolean {
   const certificate = socket.getPeerX509Certificate();
@@ -99,7 +106,8 @@ export function isHost(socket: TLSSocket, { ca }: Pick<Certificates, 'ca'>): boo
 
 /** Returns the TLS options of a client of the plugin's etcd. */
 export function tlsOf({ ca, client: { certificate, key } }: Certificates) {
-  // Node.js warns if the TLS server name is an IP address. All server certificates are also valid for `localhost`.
+  // Node.js warns if the TLS server name is an IP address. All server certificates are also valid for
+  // `localhost`.
   return { ca, certificate, key, serverName: 'localhost' };
 }
 
@@ -128,7 +136,10 @@ async function ensureLeaf(directory: string, name: LeafName, options: LeafOption
   return { certificate: Buffer.from(issued), key: Buffer.from(keyPem) };
 }
 
-/** A certificate that expires together with its authority is reusable until then: a new one would not last longer. */
+/**
+ * A certificate that expires together with its authority is reusable until then: a new one would not last
+ * longer.
+ */
 function isReusable(pem: Buffer, keyPem: Buffer, { authority, addresses, now }: LeafOptions): boolean {
   try {
     const certificate = new X509Certificate(pem);

@@ -26,12 +26,18 @@ export type Usage = 'server' | 'client';
 
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const dayMs = 24 * 60 * 60 * 1000;
-/** This date is in the past: otherwise a certificate from a host whose clock is ahead would not be valid yet on the others. */
+/**
+ * This date is in the past: otherwise a certificate from a host whose clock is ahead would not be valid yet
+ * on the others.
+ */
 const validFrom = Date.UTC(2016, 8, 1);
 /** The date of RFC 5280 for a certificate that does not expire. */
 const noExpiry = Date.UTC(9999, 11, 31, 23, 59, 59);
 const authorityLifeMs = 20 * 365 * dayMs;
-/** How long a host's certificates are valid. It is long, so that they do not expire on running hosts when a clock jumps ahead. */
+/**
+ * How long a host's certificates are valid. It is long, so that they do not expire on running hosts when a
+ * clock jumps ahead.
+ */
 export const leafLifeMs = 10 * 365 * dayMs;
 
 /** Creates a private key (ECDSA, P-256), as PEM. */
@@ -128,7 +134,8 @@ function alternativeNames(addresses: readonly string[]): SubjectAlternativeNameE
   );
 }
 
-// The types of keys differ between Node and browsers, and the check of the dashboard's page reads this file too. So they are inferred.
+// The types of keys differ between Node and browsers, and the check of the dashboard's page reads this file
+// too. So they are inferred.
 function importPublic(keyPem: string) {
   const der = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
   return crypto.subtle.importKey('spki', der, algorithm, true, ['verify']);

@@ -1,6 +1,6 @@
 /**
- * Wire format of the multicast discovery. Query and reply have the same length, so a query with a forged sender cannot be
- * used to amplify an attack.
+ * Wire format of the multicast discovery. Query and reply have the same length, so a query with a forged
+ * sender cannot be used to amplify an attack.
  *
  * | Bytes  | Query                  | Reply                                      |
  * | ------ | ---------------------- | ------------------------------------------ |
@@ -13,7 +13,8 @@
  * | 40     | 0                      | length of the address text                 |
  * | 41-95  | 0                      | address text, padded with 0                |
  *
- * The zero bytes of a query, and those after the address text of a reply, are reserved for later versions. Readers ignore them.
+ * The zero bytes of a query, and those after the address text of a reply, are reserved for later versions.
+ * Readers ignore them.
  */
 import { createHash } from 'node:crypto';
 import { isPort, readIp } from './discovery.js';
@@ -61,7 +62,8 @@ export function decodeDatagram(datagram: Buffer): Datagram | null {
   const query = { nonce: datagram.subarray(6, 22), cluster: datagram.subarray(22, 38) };
   if (type === QUERY) return query;
   if (type !== REPLY) return null;
-  // A length beyond the end of the datagram gives a text that is too long for an address, so `readIp` rejects it.
+  // A length beyond the end of the datagram gives a text that is too long for an address, so `readIp` rejects
+  // it.
   const host = readIp(datagram.toString('latin1', 41, 41 + datagram.readUInt8(40)));
   const port = datagram.readUInt16BE(38);
   return host !== null && isPort(port) ? { ...query, peer: { host, port } } : null;

@@ -1,4 +1,7 @@
-/** Finds hosts of a cluster. A wrong answer only costs time: both sides of a join check each other (join/client.ts). */
+/**
+ * Finds hosts of a cluster. A wrong answer only costs time: both sides of a join check each other
+ * (join/client.ts).
+ */
 import { BlockList, isIP, SocketAddress } from 'node:net';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -9,11 +12,12 @@ import type { Address } from '../link/link.js';
 /** Finds hosts through which this one can join a cluster. */
 export interface Discovery {
   /**
-   * Returns possible hosts of the cluster without duplicates, in the order in which to try them. Returns at most
-   * `findLimits.peers` within `findLimits.ms`. An empty result is not an error.
+   * Returns possible hosts of the cluster without duplicates, in the order in which to try them. Returns at
+   * most `findLimits.peers` within `findLimits.ms`. An empty result is not an error.
    *
-   * @throws AppError that names the discovery, the cause and the remedy: `unavailable` if the source does not answer or its
-   * answer is invalid, `invalid_argument` if the search can never succeed, `canceled` if ctx.signal aborts.
+   * @throws AppError that names the discovery, the cause and the remedy: `unavailable` if the source does not
+   * answer or its answer is invalid, `invalid_argument` if the search can never succeed, `canceled` if
+   * ctx.signal aborts.
    */
   find(ctx: Ctx): Promise<readonly Address[]>;
 }
@@ -38,7 +42,10 @@ export interface PeerSearch {
 /** The maximum number of hosts that a search returns, and its time limit. */
 export const findLimits = { peers: 64, ms: 5_000 } as const;
 
-/** Turns any `PeerSearch` into a `Discovery`: limits its time and its number of hosts, removes duplicates, translates errors. */
+/**
+ * Turns any `PeerSearch` into a `Discovery`: limits its time and its number of hosts, removes duplicates,
+ * translates errors.
+ */
 export function createBoundedDiscovery(
   { name, remedy, find }: PeerSearch,
   limitMs: number = findLimits.ms,
@@ -76,7 +83,9 @@ const LABEL = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 /** Resolvers treat `10.1` and `0x7f000001` as addresses, not as names. */
 const NUMERIC = /^(\d+|0x[0-9a-f]*)$/;
 
-/** Returns the domain name in lower case and without a final dot, or null if the text is not a domain name. */
+/**
+ * Returns the domain name in lower case and without a final dot, or null if the text is not a domain name.
+ */
 export function readName(text: string): string | null {
   const name = text.toLowerCase().replace(/\.$/, '');
   const labels = name.split('.');
@@ -84,7 +93,10 @@ export function readName(text: string): string | null {
   return isName && !NUMERIC.test(labels.at(-1) ?? '') ? name : null;
 }
 
-/** Returns the IP address as the kernel writes it, or null if it has a zone, is invalid, or cannot belong to a host. */
+/**
+ * Returns the IP address as the kernel writes it, or null if it has a zone, is invalid, or cannot belong to a
+ * host.
+ */
 export function readIp(text: string): string | null {
   const version = text.includes('%') ? 0 : isIP(text);
   if (version === 0) return null;
@@ -101,7 +113,10 @@ export function isPort(port: number): boolean {
   return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }
 
-/** Parses `HOST`, `HOST:PORT` or `[IPv6]:PORT`; the port is null if it is missing. Returns null for anything else. */
+/**
+ * Parses `HOST`, `HOST:PORT` or `[IPv6]:PORT`; the port is null if it is missing. Returns null for anything
+ * else.
+ */
 export function readAddress(text: string): ListedHost | null {
   const [, bracketed, plain = '', digits] =
     /^(?:\[([0-9a-fA-F:.]{2,45})\]|([^:[\]]{1,254}))(?::(\d{1,5}))?$/.exec(text) ?? [];

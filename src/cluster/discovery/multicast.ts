@@ -1,4 +1,7 @@
-/** Discovery without configuration: sends a query on all networks of this host. Replies of other hosts are unsigned hints. */
+/**
+ * Discovery without configuration: sends a query on all networks of this host. Replies of other hosts are
+ * unsigned hints.
+ */
 import { randomBytes } from 'node:crypto';
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { addAbortListener, once } from 'node:events';
@@ -13,8 +16,8 @@ import type { Address } from '../link/link.js';
 import { NONCE_BYTES, clusterDigest, encode, decodeDatagram } from './datagram.js';
 
 /**
- * The multicast group of the plugin. All hosts answer here. The address is in the range for private use within a site (RFC
- * 2365).
+ * The multicast group of the plugin. All hosts answer here. The address is in the range for private use
+ * within a site (RFC 2365).
  */
 export const ownGroup = { group: '239.255.79.69', port: 23_793 };
 export type MulticastGroup = Readonly<typeof ownGroup>;
@@ -58,8 +61,8 @@ async function search(ctx: Ctx, { group, port, fingerprint }: MulticastOptions):
       if (!failures.includes(null)) throw cannotSend(failures);
       await sleep(pauseMs, ctx.signal);
     }
-    // An empty result is reliable only if the query was sent on all networks. One success is not enough, because sending on
-    // loopback nearly always succeeds.
+    // An empty result is reliable only if the query was sent on all networks. One success is not enough,
+    // because sending on loopback nearly always succeeds.
     if (found.size === 0 && failures.some((failure) => failure !== null)) throw cannotSend(failures);
     return [...found.values()];
   } finally {
@@ -75,7 +78,10 @@ function cannotSend(failures: readonly (Error | null)[]): AppError {
   });
 }
 
-/** Returns a socket that sends on one network. Otherwise the kernel would use only the network of the default route. */
+/**
+ * Returns a socket that sends on one network. Otherwise the kernel would use only the network of the default
+ * route.
+ */
 async function openSender(address: string, receive: (datagram: Buffer) => void): Promise<Socket | Error> {
   const socket = createSocket('udp4');
   try {
@@ -108,8 +114,9 @@ const POLL_MS = 30_000;
 const MAX_PER_SECOND = 64;
 
 /**
- * Answers queries until the signal aborts. Their sender may be forged: so this host answers only senders on its own networks, limits
- * the rate, and never sends more bytes than it received. Resolves when it listens. Never rejects.
+ * Answers queries until the signal aborts. Their sender may be forged: so this host answers only senders on
+ * its own networks, limits the rate, and never sends more bytes than it received. Resolves when it listens.
+ * Never rejects.
  */
 export async function announce(ctx: Ctx, options: AnnounceOptions): Promise<void> {
   /** Addresses of networks whose failure is already logged. */
@@ -174,7 +181,10 @@ async function listen({ group, port }: MulticastGroup): Promise<Socket> {
   }
 }
 
-/** Joins the multicast group on each network. Call it regularly, because interfaces can disappear and come back. */
+/**
+ * Joins the multicast group on each network. Call it regularly, because interfaces can disappear and come
+ * back.
+ */
 function joinNetworks(
   { log }: Ctx,
   socket: Socket,
@@ -212,7 +222,10 @@ function answer(
 /** One address of this host. `cidr`: `ADDRESS/BITS` */
 export type OwnNetwork = Readonly<Record<'address' | 'cidr', string>>;
 
-/** Docker's own networks connect containers, not hosts. The kernel allows a socket at most 20 multicast memberships. */
+/**
+ * Docker's own networks connect containers, not hosts. The kernel allows a socket at most 20 multicast
+ * memberships.
+ */
 const DOCKER_INTERFACE = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 
 /** Lists the IPv4 networks of this host, without those of Docker. */

@@ -46,7 +46,10 @@ async function lookUp(name: string, resolver: Pick<Resolver, 'resolveSrv'>): Pro
   }
 }
 
-/** Returns nothing for an invalid host name, and for the name `.`, which means that the domain does not offer this service. */
+/**
+ * Returns nothing for an invalid host name, and for the name `.`, which means that the domain does not offer
+ * this service.
+ */
 function addressOf({ name, port }: SrvRecord): Address[] {
   const host = readHost(name);
   return host !== null && isPort(port) ? [{ host, port }] : [];

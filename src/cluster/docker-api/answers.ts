@@ -29,7 +29,8 @@ export type Answerer = (ctx: Ctx, api: AnswerDeps, call: Call) => Promise<void>;
 type Operation = (ctx: Ctx, api: AnswerDeps, request: ApiRequest, body: string) => Promise<HttpAnswer>;
 
 /**
- * Images and files do not pass through this module, so only a huge container specification comes near this limit.
+ * Images and files do not pass through this module, so only a huge container specification comes near this
+ * limit.
  */
 const MAX_BODY_BYTES = 32 * 2 ** 20;
 
@@ -93,7 +94,9 @@ async function explain(ctx: Ctx, api: CreationDeps, { query }: ApiRequest, body:
   return { status: 200, text: JSON.stringify({ host: host.name, why }) };
 }
 
-/** Makes an image of a container. `docker images` shows those of this host, so the image has to be here too. */
+/**
+ * Makes an image of a container. `docker images` shows those of this host, so the image has to be here too.
+ */
 async function commit(
   ctx: Ctx,
   { proxy, images, lookup }: CreationDeps,

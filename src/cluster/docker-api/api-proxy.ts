@@ -1,6 +1,7 @@
 /**
- * Forwards the requests of Docker's clients to the engines of the cluster, and returns their answers as text. It also
- * asks all hosts at once, without waiting for those that are unavailable. `engineOf` is for the plugin's work on one host.
+ * Forwards the requests of Docker's clients to the engines of the cluster, and returns their answers as text.
+ * It also asks all hosts at once, without waiting for those that are unavailable. `engineOf` is for the
+ * plugin's work on one host.
  */
 import { type IncomingMessage, request as send } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -27,7 +28,10 @@ export interface ApiProxyDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
-  /** How long a host with a heartbeat may take to connect, or to answer a call with `waitsIfBusy`, in milliseconds. Default: 10 s. */
+  /**
+   * How long a host with a heartbeat may take to connect, or to answer a call with `waitsIfBusy`, in
+   * milliseconds. Default: 10 s.
+   */
   readonly busyMs?: number;
 }
 
@@ -72,7 +76,8 @@ interface Connection {
 interface RecentFailure {
   readonly reason: string;
   /**
-   * True if the failed call had the long timeout. If it had not, a call with the long timeout tries the host again.
+   * True if the failed call had the long timeout. If it had not, a call with the long timeout tries the host
+   * again.
    */
   readonly waitsIfBusy: boolean;
   /** Other calls skip the host until this time (monotonic clock). */
@@ -84,12 +89,14 @@ export const ANSWER_TIMEOUT_MS = 1800;
 const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
 /**
- * How long calls skip a host that did not answer. A command makes several calls, and only the first one should wait.
+ * How long calls skip a host that did not answer. A command makes several calls, and only the first one
+ * should wait.
  */
 const SKIP_HOST_MS = 5000;
 
 /**
- * Keeps a connection to an engine open between requests. Opening one to another host costs both hosts milliseconds of processor time.
+ * Keeps a connection to an engine open between requests. Opening one to another host costs both hosts
+ * milliseconds of processor time.
  */
 class TunnelAgent extends EngineAgent {
   readonly #open: () => Promise<Duplex>;
@@ -147,7 +154,8 @@ export class ApiProxy {
   }
 
   /**
-   * Returns the API version closest to `wanted` that the host's engine supports. Engines of different releases may have no version in common.
+   * Returns the API version closest to `wanted` that the host's engine supports. Engines of different
+   * releases may have no version in common.
    */
   async versionFor(ctx: Ctx, host: EngineHost, wanted: string): Promise<string> {
     // The client has already negotiated its version with the engine of this host.
@@ -210,7 +218,8 @@ export class ApiProxy {
   }
 
   /**
-   * Inspects the object that a client names. Unlike in `DockerClient`, the reference can be an ID prefix. Returns null after any error of the engine: one broken container must not fail the command.
+   * Inspects the object that a client names. Unlike in `DockerClient`, the reference can be an ID prefix.
+   * Returns null after any error of the engine: one broken container must not fail the command.
    */
   async inspect<Of extends Collection>(
     ctx: Ctx,
@@ -243,7 +252,8 @@ export class ApiProxy {
   }
 
   /**
-   * Lists the objects of all hosts. A host whose engine answers with a server error counts as missing, not as empty.
+   * Lists the objects of all hosts. A host whose engine answers with a server error counts as missing, not as
+   * empty.
    */
   async listAll<Of extends Collection>(
     ctx: Ctx,

@@ -1,5 +1,7 @@
 /**
- * Predicts what the containers of a new Compose project will need. Compose creates them one after the other, but the first one decides the host of all. Its labels name the Compose files, so the plugin reads the other services there.
+ * Predicts what the containers of a new Compose project will need. Compose creates them one after the other,
+ * but the first one decides the host of all. Its labels name the Compose files, so the plugin reads the other
+ * services there.
  */
 import { createRequire } from 'node:module';
 import path from 'node:path';
@@ -15,7 +17,10 @@ import type { HostFiles } from '../../docker/host-files.js';
 export interface Forecast {
   /** One for each service, with only the fields that decide a host. */
   readonly specs: readonly ContainerSpec[];
-  /** A service may need a directory of this host that is not in `specs`: a file cannot be read, or a path has a variable. */
+  /**
+   * A service may need a directory of this host that is not in `specs`: a file cannot be read, or a path has
+   * a variable.
+   */
   readonly isUncertain: boolean;
 }
 
@@ -69,7 +74,10 @@ interface YamlDocument {
   toJS(): unknown;
 }
 
-/** Merges the texts of a project's Compose files, and returns what its services will need. Later files override earlier ones. */
+/**
+ * Merges the texts of a project's Compose files, and returns what its services will need. Later files
+ * override earlier ones.
+ */
 export function forecastFromComposeFiles(project: Project, texts: readonly string[]): Forecast {
   // Loaded here, because most hosts never need it, and it takes memory.
   const yaml = createRequire(import.meta.url)('yaml') as Yaml;
@@ -95,7 +103,10 @@ function merge(base: unknown, over: unknown): unknown {
   return { ...asObject(base), ...Object.fromEntries(merged) };
 }
 
-/** Turns the lists of each service into maps, so that files merge as in Compose: labels by name, and volumes by target. */
+/**
+ * Turns the lists of each service into maps, so that files merge as in Compose: labels by name, and volumes
+ * by target.
+ */
 function withMaps(file: unknown): JsonObject {
   const asMap = (value: unknown, entryOf: (item: unknown) => readonly [string, unknown]) =>
     Array.isArray(value) ? Object.fromEntries(value.map(entryOf)) : value;

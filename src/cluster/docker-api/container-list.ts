@@ -1,5 +1,6 @@
 /**
- * Implements `docker ps` for all hosts. An engine knows only its own containers, so this module applies the limit and the filters that compare containers with each other.
+ * Implements `docker ps` for all hosts. An engine knows only its own containers, so this module applies the
+ * limit and the filters that compare containers with each other.
  */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -18,8 +19,8 @@ export interface ContainerListDeps {
 }
 
 /**
- * Answers `docker ps` with the containers of all hosts, the newest first. It leaves out the plugin's own, because `docker rm
- * -f $(docker ps -aq)` would otherwise stop the volumes and etcd on all hosts at once.
+ * Answers `docker ps` with the containers of all hosts, the newest first. It leaves out the plugin's own,
+ * because `docker rm -f $(docker ps -aq)` would otherwise stop the volumes and etcd on all hosts at once.
  */
 export async function listContainers(
   ctx: Ctx,
@@ -78,7 +79,8 @@ async function withImageIds(ctx: Ctx, proxy: ApiProxy, images: readonly string[]
 }
 
 /**
- * Removes the parts of the filters that no engine knows: the host label, and the host in `web@node-2`. Returns null if nothing on this host can match.
+ * Removes the parts of the filters that no engine knows: the host label, and the host in `web@node-2`.
+ * Returns null if nothing on this host can match.
  */
 function filtersFor({ name: host }: EngineHost, filters: RequestFilters): RequestFilters | null {
   const labels = labelFiltersFor(host, filters);
@@ -102,7 +104,10 @@ interface Period {
   readonly before: number;
 }
 
-/** Converts the filters `since` and `before` to times. Returns null if one names a container that does not exist. */
+/**
+ * Converts the filters `since` and `before` to times. Returns null if one names a container that does not
+ * exist.
+ */
 async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: RequestFilters): Promise<Period | null> {
   const timesOf = (references: readonly string[] = []) =>
     Promise.all(
@@ -128,7 +133,8 @@ interface Selection extends Period {
 }
 
 /**
- * Returns the matching containers, newest first. A list has only whole seconds, so this inspects the containers whose exact time affects the result.
+ * Returns the matching containers, newest first. A list has only whole seconds, so this inspects the
+ * containers whose exact time affects the result.
  */
 async function select(
   ctx: Ctx,
@@ -150,7 +156,8 @@ async function select(
 }
 
 /**
- * Adds the exact creation times, newest first. A container that cannot be inspected keeps the time from the list.
+ * Adds the exact creation times, newest first. A container that cannot be inspected keeps the time from the
+ * list.
  */
 async function withTimes(ctx: Ctx, proxy: ApiProxy, group: readonly Listed[]) {
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);

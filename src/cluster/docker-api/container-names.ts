@@ -1,4 +1,7 @@
-/** Locks the name of a new container in the whole cluster, so that no other host creates one with this name at the same moment. */
+/**
+ * Locks the name of a new container in the whole cluster, so that no other host creates one with this name at
+ * the same moment.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { keys } from '../state/keys.js';
@@ -15,7 +18,8 @@ const RESERVED_MS = 10_000;
 const TIMEOUT_MS = 2000;
 
 /**
- * Runs the action while this host holds the lock for the name. If etcd is unavailable, the action runs without the lock.
+ * Runs the action while this host holds the lock for the name. If etcd is unavailable, the action runs
+ * without the lock.
  * @throws `conflict` if another host has it
  */
 export async function reserveName<T>(

@@ -40,7 +40,8 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
   const { files, list, sockets } = deps;
   const folders = (await unlessMissing(readFile(list, 'utf8')))?.split('\n') ?? [];
   for (const folder of folders.filter((line) => line !== '').map((line) => path.join(line, CONTEXTS))) {
-    // This throws while the engine starts. If the user has removed the folder, the plugin does not recreate it.
+    // This throws while the engine starts. If the user has removed the folder, the plugin does not recreate
+    // it.
     if ((await files.kindOf(ctx, folder)) !== 'directory') continue;
     try {
       const existing = await files.read(ctx, folder);
@@ -50,7 +51,8 @@ async function updateAll(ctx: Ctx, deps: ContextFollowerDeps, hosts: readonly st
         ({ name, content }) => !isKnownContext(content) && write.some((one) => name.endsWith(one.name)),
       );
       if (unknown) throw new AppError('conflict', `${unknown.name} has an unknown format`);
-      // The engine's API cannot delete a file, so this replaces it with a dangling link, which Docker ignores.
+      // The engine's API cannot delete a file, so this replaces it with a dangling link, which Docker
+      // ignores.
       const entries = [...write, ...remove.map((name) => ({ name, target: 'removed' }))];
       if (entries.length > 0) await files.write(ctx, folder, entries);
     } catch (err) {

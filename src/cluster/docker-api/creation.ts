@@ -49,7 +49,8 @@ export async function createObject(
   if (project === '') return proxy.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
   const host = await projects.find(ctx, project);
   const answer = await proxy.ask(ctx, host ?? proxy.own(), toEngine(request, body));
-  // A user who creates a volume by hand may fill it before the project starts, so the plugin must not replace it with an empty one.
+  // A user who creates a volume by hand may fill it before the project starts, so the plugin must not replace
+  // it with an empty one.
   const isByHand = request.collection === 'volumes' && isDockerCommand(request);
   if (host === null && !isByHand) projects.noteNew(project, { collection: request.collection, body }, answer);
   return answer;
@@ -97,7 +98,8 @@ async function createContainer(
   // Parse the body again: `spec` omits invalid fields, and the engine must see them to reject them.
   const given = asObject(parseJson(body));
   const wanted = withImage(withoutHosts(given), image);
-  // JavaScript would round large numbers in the body, so the original text is sent unless something has changed.
+  // JavaScript would round large numbers in the body, so the original text is sent unless something has
+  // changed.
   const sent = isDeepStrictEqual(wanted, given) ? body : JSON.stringify(wanted);
   const answer = await proxy.ask(ctx, host, toEngine(request, sent));
   if (answer.status !== 201) return answer;
@@ -109,11 +111,15 @@ async function createContainer(
 }
 
 /**
- * Compose stores the expected image in a label, and replaces the container if this host has a different image. Compose 1 has no such label: the image is part of the hash.
+ * Compose stores the expected image in a label, and replaces the container if this host has a different
+ * image. Compose 1 has no such label: the image is part of the hash.
  */
 const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
 
-/** If the container gets another image than Compose expects, Compose must know: otherwise it would skip a later rollback. */
+/**
+ * If the container gets another image than Compose expects, Compose must know: otherwise it would skip a
+ * later rollback.
+ */
 function withImage(spec: JsonObject, { kept, name }: ResolvedImage): JsonObject {
   const labels = asObject(spec['Labels']);
   const label = IMAGE_LABELS.find((one) => one in labels);
@@ -141,7 +147,10 @@ export async function renameContainer(
   });
 }
 
-/** Rejects a name that a container on another host has, as each engine does for its own. `host` checks its own containers. */
+/**
+ * Rejects a name that a container on another host has, as each engine does for its own. `host` checks its own
+ * containers.
+ */
 async function rejectTaken(
   ctx: Ctx,
   { proxy, lookup }: CreationDeps,

@@ -7,7 +7,9 @@ import { asObject, asText, parseJson } from '../../lib/json.js';
 export const CLUSTER_SOCKET = 'docker.sock';
 /** Where Docker keeps contexts, in the folder of its configuration. */
 export const CONTEXTS = 'contexts/meta';
-/** Lists the folders of Docker's configuration whose contexts the plugin keeps up to date, one in each line. */
+/**
+ * Lists the folders of Docker's configuration whose contexts the plugin keeps up to date, one in each line.
+ */
 export const FOLLOWED_FOLDERS = '/var/lib/openebs/context-folders';
 
 const CLUSTER = 'openebs';
@@ -29,7 +31,8 @@ export interface ContextChanges {
 }
 
 /**
- * Decides which contexts to write and which to remove, so that there is one for each host, and one for the cluster.
+ * Decides which contexts to write and which to remove, so that there is one for each host, and one for the
+ * cluster.
  * @param existing the content of each context's file
  * @param sockets directory of the plugin's sockets
  */

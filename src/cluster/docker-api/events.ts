@@ -1,5 +1,6 @@
 /**
- * Merges the events of all hosts into one stream. It never reorders the events of one host, because Compose uses the order to tell a restart from an exit.
+ * Merges the events of all hosts into one stream. It never reorders the events of one host, because Compose
+ * uses the order to tell a restart from an exit.
  */
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
@@ -30,7 +31,9 @@ interface MergeContext extends EventDeps {
   readonly since: string;
 }
 
-/** Streams the events of all hosts to the client. Ends with the request's `until`, or when the signal aborts. */
+/**
+ * Streams the events of all hosts to the client. Ends with the request's `until`, or when the signal aborts.
+ */
 export async function sendEvents(
   ctx: Ctx,
   deps: EventDeps,
@@ -148,7 +151,8 @@ class EventSource {
 }
 
 /**
- * Matches an existing label with this name, for example from the image. It must be replaced, because a client takes the later of two equal keys.
+ * Matches an existing label with this name, for example from the image. It must be replaced, because a client
+ * takes the later of two equal keys.
  */
 const HOST_ATTRIBUTE = /(?<=[{,])"openebs\.host":"[^"\\]*(?:\\.[^"\\]*)*"/;
 

@@ -1,5 +1,7 @@
 /**
- * Remembers the host of each container that a client stops, renames, removes or prunes through the socket. Update tools replace a container with a new one of the same name. The new one needs the same host, because its bind-mounted directories are empty on all other hosts.
+ * Remembers the host of each container that a client stops, renames, removes or prunes through the socket.
+ * Update tools replace a container with a new one of the same name. The new one needs the same host, because
+ * its bind-mounted directories are empty on all other hosts.
  */
 import { hash } from 'node:crypto';
 import type { EngineHost } from '../engines/engines.js';
@@ -58,7 +60,8 @@ const RECORDS = 128;
 const PER_RECORD = 32;
 const TIMEOUT_MS = 2000;
 /**
- * The default host name that an engine gives a container. A create request has one only if it was copied from an inspection.
+ * The default host name that an engine gives a container. A create request has one only if it was copied from
+ * an inspection.
  */
 const SHORT_ID = /^[\da-f]{12}$/;
 
@@ -102,7 +105,8 @@ export class FormerContainers {
   }
 
   /**
-   * A container of a project gets a second entry under its own name, because update tools omit the project label if the image has the same label.
+   * A container of a project gets a second entry under its own name, because update tools omit the project
+   * label if the image has the same label.
    */
   async #notesOf(ctx: Ctx, host: EngineHost, container: Container): Promise<FormerContainer[]> {
     const project = await composeProjectOf(container, (id) =>
@@ -162,8 +166,10 @@ export class FormerContainers {
   }
 
   /**
-   * Finds the container that the new containers replace. Returns null if they replace none, even if a name is the same.
-   * @throws `unavailable` for a copy that mounts directories, if etcd does not answer and the former host is unknown
+   * Finds the container that the new containers replace. Returns null if they replace none, even if a name is
+   * the same.
+   * @throws `unavailable` for a copy that mounts directories, if etcd does not answer and the former host is
+   * unknown
    */
   async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {
     const { name, project, specs } = successors;
@@ -188,7 +194,8 @@ export class FormerContainers {
   }
 
   /**
-   * Searches the existing containers, because some update tools create the copy under a temporary name while the original still exists. Compares host names, not IDs, because the original can itself be a copy.
+   * Searches the existing containers, because some update tools create the copy under a temporary name while
+   * the original still exists. Compares host names, not IDs, because the original can itself be a copy.
    */
   async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
     for (const { host, value: listed } of (await this.#deps.proxy.listAll(ctx, 'containers')).found)
@@ -210,7 +217,8 @@ export class FormerContainers {
     const found = newestFirst([...(this.#noted.get(keyOf(successors)) ?? []), ...(shared ?? [])])
       .filter((former) => former.project === project && (project !== '' || former.name === name))
       .flatMap((former) => this.#asPredecessor(former, successors) ?? []);
-    // Several hosts can have had a container with this name, and an update tool may have removed them all. So skip the hosts on which it has already recreated one.
+    // Several hosts can have had a container with this name, and an update tool may have removed them all. So
+    // skip the hosts on which it has already recreated one.
     const isShared = project === '' && new Set(found.map(({ host }) => host.node)).size > 1;
     const free = isShared ? await this.#withoutName(ctx, name, found) : found;
     return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;

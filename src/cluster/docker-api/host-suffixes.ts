@@ -1,4 +1,7 @@
-/** Clients of the cluster's API can name an object together with its host, as in `web@node-2`. An engine does not know such names. */
+/**
+ * Clients of the cluster's API can name an object together with its host, as in `web@node-2`. An engine does
+ * not know such names.
+ */
 import { asObject, type JsonObject } from '../../lib/json.js';
 
 /** The fields of `HostConfig` that name other objects, in a text or in a list of texts. */
@@ -20,7 +23,10 @@ function replaceField(object: JsonObject, field: string, replace: (value: unknow
   if (field in object) Object.assign(object, { [field]: replace(object[field]) });
 }
 
-/** Turns `db@node-2:/data` into `db:/data`, and `container:web@node-2` into `container:web`. Paths stay as they are. */
+/**
+ * Turns `db@node-2:/data` into `db:/data`, and `container:web@node-2` into `container:web`. Paths stay as
+ * they are.
+ */
 function withoutHost(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withoutHost);
   return typeof value === 'string' ? value.replace(/^((?:container:)?[^:@/]+)@[^:]+/, '$1') : value;

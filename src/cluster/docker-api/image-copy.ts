@@ -14,7 +14,8 @@ export interface ImageTransfer {
 }
 
 /**
- * Copies an image, and returns its name or ID on the destination. The ID changes if the two engines use different image stores.
+ * Copies an image, and returns its name or ID on the destination. The ID changes if the two engines use
+ * different image stores.
  * @throws `unavailable` if an engine does not answer, `conflict` if it refuses
  */
 export async function copyImage(

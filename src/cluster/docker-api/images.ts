@@ -1,5 +1,7 @@
 /**
- * Copies images between the engines of the cluster, so that no registry is needed. The image on this host takes priority, because `docker images`, builds and pulls use only this host. But an older image replaces a newer one only if the user asks for it.
+ * Copies images between the engines of the cluster, so that no registry is needed. The image on this host
+ * takes priority, because `docker images`, builds and pulls use only this host. But an older image replaces a
+ * newer one only if the user asks for it.
  */
 import type { ServerResponse } from 'node:http';
 import type { EngineHost } from '../engines/engines.js';
@@ -17,7 +19,8 @@ import type { ApiRequest } from './request.js';
 const PROGRESS_MS = 200;
 const REMEMBERED = 1000;
 /**
- * For this long after a pull, the image is copied at once: `docker run --pull always` would not pull a second time.
+ * For this long after a pull, the image is copied at once: `docker run --pull always` would not pull a second
+ * time.
  */
 const PULLED_MS = 10 * 60_000;
 /** How long an offer is valid. `docker` pulls immediately after the error that an image is missing. */
@@ -54,7 +57,8 @@ export interface ResolvedImage {
   /** The name or ID of the image on the container's host. */
   readonly name: string;
   /**
-   * Set if the container's host keeps its own image, because the image on this host may be older, or cannot run there.
+   * Set if the container's host keeps its own image, because the image on this host may be older, or cannot
+   * run there.
    */
   readonly kept?: { readonly id: string; readonly warning: string };
 }
@@ -62,7 +66,8 @@ export interface ResolvedImage {
 /** Makes sure that the host of a new container has its image. */
 export class Images {
   /**
-   * The plugin's context. A copy continues after its client disconnects, so that the next attempt finds the image.
+   * The plugin's context. A copy continues after its client disconnects, so that the next attempt finds the
+   * image.
    */
   readonly #ctx: Ctx;
   readonly #proxy: ApiProxy;
@@ -126,7 +131,10 @@ export class Images {
     );
   }
 
-  /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
+  /**
+   * The host from which a container on this host would get the image. This host if it has the image, or if
+   * none does.
+   */
   async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
     const own = this.#proxy.own();
     const { status } = await this.#proxy.ask(ctx, own, {
@@ -138,7 +146,8 @@ export class Images {
   }
 
   /**
-   * True if a user tagged, built or pulled the image on this host after the other host last received or used its own image.
+   * True if a user tagged, built or pulled the image on this host after the other host last received or used
+   * its own image.
    */
   async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
     const engine = this.#proxy.engineOf(ctx, there.host);
@@ -202,7 +211,8 @@ export class Images {
   }
 
   /**
-   * Runs the offered copies, and streams their progress in the format of a pull. The status is already sent when a copy fails, so the error goes into the body.
+   * Runs the offered copies, and streams their progress in the format of a pull. The status is already sent
+   * when a copy fails, so the error goes into the body.
    */
   async answerPull(request: ApiRequest, response: ServerResponse): Promise<void> {
     const offers = this.#offersOf(pulledImage(request));

@@ -1,6 +1,6 @@
 /**
- * What the lists of all hosts have in common. An object whose name exists on several hosts is shown as `web@node-2`: with a slash
- * instead, `docker ps` would show no name.
+ * What the lists of all hosts have in common. An object whose name exists on several hosts is shown as
+ * `web@node-2`: with a slash instead, `docker ps` would show no name.
  */
 import type { EngineHost } from '../engines/engines.js';
 import type { HttpAnswer } from '../../lib/http-call.js';

@@ -46,7 +46,8 @@ function listNetworks(answers: HostAnswers, request: ApiRequest): unknown {
 const SUMS = ['Containers', 'ContainersRunning', 'ContainersPaused', 'ContainersStopped', 'NCPU', 'MemTotal'];
 
 /**
- * Sums the container counts of all hosts. The other fields come from this host, because builds and images use it.
+ * Sums the container counts of all hosts. The other fields come from this host, because builds and images use
+ * it.
  */
 function addUp(answers: HostAnswers): unknown {
   const all = answers.found

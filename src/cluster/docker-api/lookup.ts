@@ -1,5 +1,6 @@
 /**
- * Finds the host that has an object. Resolves a reference in the same order as an engine: full ID, name, ID prefix.
+ * Finds the host that has an object. Resolves a reference in the same order as an engine: full ID, name, ID
+ * prefix.
  */
 import { hash } from 'node:crypto';
 import type { EngineHost } from '../engines/engines.js';
@@ -73,7 +74,10 @@ interface Created extends Pick<ListedContainer, 'id' | 'name' | 'project'> {
 /** Resolves the name or ID of an object to its host. */
 export class Lookup {
   readonly #deps: LookupDeps;
-  /** Full ID of a container or exec -> node; null: several hosts have it, because one was copied with its containers. */
+  /**
+   * Full ID of a container or exec -> node; null: several hosts have it, because one was copied with its
+   * containers.
+   */
   readonly #known = new RecentMap<string, string | null>(REMEMBERED);
 
   #created: readonly Created[] = [];
@@ -85,8 +89,10 @@ export class Lookup {
   }
 
   /**
-   * Finds the host of an object. If no host has it, returns this host, whose engine then produces the usual error.
-   * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is unavailable
+   * Finds the host of an object. If no host has it, returns this host, whose engine then produces the usual
+   * error.
+   * @throws `conflict` if several hosts have an object with this name, `unavailable` if its host is
+   * unavailable
    */
   async find(ctx: Ctx, search: ObjectQuery): Promise<ObjectLocation> {
     const { proxy } = this.#deps;
@@ -182,7 +188,9 @@ export class Lookup {
   }
 
   /**
-   * Guesses the host of an exec. No inventory lists execs, but `docker exec` must also work on a host that is too slow for a search. A wrong guess does no harm, because the ID is unique. The guess has the worst rank, so a real match wins.
+   * Guesses the host of an exec. No inventory lists execs, but `docker exec` must also work on a host that is
+   * too slow for a search. A wrong guess does no harm, because the ID is unique. The guess has the worst
+   * rank, so a real match wins.
    */
   #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
     const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.proxy.isUnavailable(host));
@@ -280,7 +288,8 @@ function matchOf(
 }
 
 /**
- * True if any of several matches will do. Each host has a network `bridge`. Inspecting a volume is harmless, and Compose inspects each volume before it creates it.
+ * True if any of several matches will do. Each host has a network `bridge`. Inspecting a volume is harmless,
+ * and Compose inspects each volume before it creates it.
  */
 function canBeAny({ isShared = false }: Match, { collection, isRemoval = false }: ObjectQuery): boolean {
   return isShared || (!isRemoval && (collection === 'networks' || collection === 'volumes'));

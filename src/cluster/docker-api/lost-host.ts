@@ -1,6 +1,7 @@
 /**
- * Tells a client that the host which serves its request has been lost. Most clients notice that themselves, because their answer is
- * incomplete. But the output of a process has no marked end, so `docker exec` would seem to succeed.
+ * Tells a client that the host which serves its request has been lost. Most clients notice that themselves,
+ * because their answer is incomplete. But the output of a process has no marked end, so `docker exec` would
+ * seem to succeed.
  */
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -12,8 +13,9 @@ const STREAMING_REQUESTS = ['containers/attach', 'exec/start'];
 const END_OF_HEAD = '\r\n\r\n';
 
 /**
- * Sends the client an error if the connection to the engine breaks before the answer begins, or during the output of a process.
- * Call it before the two are connected, so that the client gets the error before its connection is closed.
+ * Sends the client an error if the connection to the engine breaks before the answer begins, or during the
+ * output of a process. Call it before the two are connected, so that the client gets the error before its
+ * connection is closed.
  */
 export function reportLostHost(
   { action, collection }: Pick<ApiRequest, 'action' | 'collection'>,
@@ -49,7 +51,10 @@ function unavailableResponse(message: string): string {
   return `HTTP/1.1 503 Service Unavailable\r\n${headers}\r\nConnection: close\r\n\r\n${body}`;
 }
 
-/** The first byte of a frame names its stream. 0 to 2 are those of the process. `docker` fails with the text of this one. */
+/**
+ * The first byte of a frame names its stream. 0 to 2 are those of the process. `docker` fails with the text
+ * of this one.
+ */
 const ERROR_STREAM = 3;
 
 /** The error in the format of the output: plain text for a terminal, and otherwise a frame. */

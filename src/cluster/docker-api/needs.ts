@@ -66,7 +66,9 @@ export async function findNeeds(
 }
 
 /**
- * Finds the hosts to which the directories and devices of these containers bind them. Usually that is this host. But if this host lacks a path that another host has, the user means that host: here, the engine would mount a new, empty directory.
+ * Finds the hosts to which the directories and devices of these containers bind them. Usually that is this
+ * host. But if this host lacks a path that another host has, the user means that host: here, the engine would
+ * mount a new, empty directory.
  * @throws `unavailable` if a host that could have the path does not answer
  */
 export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly ContainerSpec[]): Promise<Need[]> {
@@ -116,8 +118,8 @@ interface Destination {
 }
 
 /**
- * Refuses a host that lacks a file or directory which the containers mount, and which this host has. The engine would mount
- * a new, empty directory in its place.
+ * Refuses a host that lacks a file or directory which the containers mount, and which this host has. The
+ * engine would mount a new, empty directory in its place.
  * @throws `conflict` for such a host
  */
 export async function rejectMissingPaths(

@@ -49,8 +49,8 @@ export interface NewContainer {
 }
 
 /**
- * Chooses the host of a new container. Also moves the new networks and volumes of a new project to that host, or removes
- * them if no host can run the project.
+ * Chooses the host of a new container. Also moves the new networks and volumes of a new project to that host,
+ * or removes them if no host can run the project.
  */
 export async function chooseContainerHost(
   ctx: Ctx,
@@ -79,7 +79,8 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   if (!host || projects.isBeginning(project))
     return { hosts: [await beginProject(ctx, deps, container)], why: `project ${project} begins there` };
   const need = { hosts: [host], why: `project ${project} is there` };
-  // Check all services before the first one is replaced. Compose stops at the first error, and does not start the containers that it has already replaced.
+  // Check all services before the first one is replaced. Compose stops at the first error, and does not start
+  // the containers that it has already replaced.
   if (host.peer !== null && isByCompose && !isOneOff(spec))
     await projects.checkOnce(project, async () => {
       const forecast = await forecastFor(ctx, filesOf(proxy.own()), spec);
@@ -89,7 +90,8 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
 }
 
 /**
- * Chooses one host for all containers of a new project: one of them may need a volume, and another one a file of this host.
+ * Chooses one host for all containers of a new project: one of them may need a volume, and another one a file
+ * of this host.
  */
 async function beginProject(
   ctx: Ctx,
@@ -177,7 +179,8 @@ async function findOptions(
 }
 
 /**
- * Keeps a project on this host if its Compose files have paths that the plugin cannot resolve. These paths are probably on this host, like the files. On another host, only half of the project would start.
+ * Keeps a project on this host if its Compose files have paths that the plugin cannot resolve. These paths
+ * are probably on this host, like the files. On another host, only half of the project would start.
  */
 function unresolvedPathNeeds(
   { proxy }: PlacementDeps,
@@ -193,7 +196,8 @@ function unresolvedPathNeeds(
 }
 
 /**
- * True if the container already ran on this host with the same labels. The scheduler is then skipped: if it refused, an update tool could not recreate the container that it has removed.
+ * True if the container already ran on this host with the same labels. The scheduler is then skipped: if it
+ * refused, an update tool could not recreate the container that it has removed.
  */
 function keepsFormerHost({ former, given }: Options): boolean {
   return given !== null && former?.hasOtherLabels === false && has(given, former.host);
@@ -266,7 +270,10 @@ function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }:
   return findData(deps, specs, possible) ?? { host, why };
 }
 
-/** A local volume with the same name on another host has other data, and only this host has the files beside a Compose file. */
+/**
+ * A local volume with the same name on another host has other data, and only this host has the files beside a
+ * Compose file.
+ */
 const prefersThisHost = (needs: readonly Need[], forecast: Forecast) =>
   forecast.isUncertain || needs.some(({ localVolume }) => localVolume !== undefined);
 

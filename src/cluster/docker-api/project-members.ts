@@ -1,4 +1,7 @@
-/** Finds the containers of a Compose project. The label alone is not enough: images that Compose builds have it too. */
+/**
+ * Finds the containers of a Compose project. The label alone is not enough: images that Compose builds have
+ * it too.
+ */
 import type { EngineHost } from '../engines/engines.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';

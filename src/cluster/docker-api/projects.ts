@@ -24,7 +24,8 @@ import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
 /**
- * A network or volume that Compose has created on this host before the first container of the project. It may have to move, because only that container decides the host of the project.
+ * A network or volume that Compose has created on this host before the first container of the project. It may
+ * have to move, because only that container decides the host of the project.
  */
 interface NewObject {
   /** `networks` or `volumes`. */
@@ -60,7 +61,8 @@ const BATCH_MS = 200;
 const CHECKED_MS = 3000;
 const REMOVAL_MS = 60_000;
 /**
- * Compose creates the first container within this time, even on busy hosts. An older volume was created for another purpose, and is never moved.
+ * Compose creates the first container within this time, even on busy hosts. An older volume was created for
+ * another purpose, and is never moved.
  */
 const NEW_MS = 600_000;
 
@@ -83,8 +85,10 @@ export class ProjectLocator {
   }
 
   /**
-   * Returns the host that has the project's containers, or else its local volumes or networks. Null if there are none.
-   * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is unavailable
+   * Returns the host that has the project's containers, or else its local volumes or networks. Null if there
+   * are none.
+   * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is
+   * unavailable
    */
   async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
     const prompt = await this.#search(ctx, project, false);
@@ -127,7 +131,8 @@ export class ProjectLocator {
   }
 
   /**
-   * Searches the last reports of the hosts that did not answer. If one lists the project, the result is uncertain.
+   * Searches the last reports of the hosts that did not answer. If one lists the project, the result is
+   * uncertain.
    * @throws `unavailable` if that host has no heartbeat
    */
   async #findInReports(
@@ -139,15 +144,16 @@ export class ProjectLocator {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
       if (this.#proxy.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
-      // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
+      // The project may have been removed there since. New containers would then lack its network, which
+      // Compose has created here.
       return { host: null, uncertainty: reason };
     }
     return null;
   }
 
   /**
-   * Collects the containers that Compose creates at the same time, and chooses one host for them and for those that follow. Call
-   * `finish` when the container exists or has failed.
+   * Collects the containers that Compose creates at the same time, and chooses one host for them and for
+   * those that follow. Call `finish` when the container exists or has failed.
    */
   async chooseOnce(project: string, spec: ContainerSpec, choose: Choose): Promise<HostChoice> {
     let choosing = this.#choices.get(project);
@@ -161,13 +167,17 @@ export class ProjectLocator {
   }
 
   /**
-   * True while the host of a new project is being chosen. A container must then wait for `chooseOnce`, because the chosen host may not have all networks and volumes yet.
+   * True while the host of a new project is being chosen. A container must then wait for `chooseOnce`,
+   * because the chosen host may not have all networks and volumes yet.
    */
   isBeginning(project: string): boolean {
     return this.#choices.has(project);
   }
 
-  /** Checks a project once for all containers of one `compose up`. The next command checks again if this one has failed. */
+  /**
+   * Checks a project once for all containers of one `compose up`. The next command checks again if this one
+   * has failed.
+   */
   checkOnce(project: string, check: () => Promise<void>): Promise<void> {
     const known = this.#checks.get(project);
     if (known) return known;
@@ -199,7 +209,8 @@ export class ProjectLocator {
     answer: HttpAnswer,
   ): void {
     const { Driver, Labels, Name, Options } = volumeShape.parse(parseJson(answer.text));
-    // The engine also returns 201 for a volume that already existed. Volumes of other drivers exist on all hosts.
+    // The engine also returns 201 for a volume that already existed. Volumes of other drivers exist on all
+    // hosts.
     const isVolume = Driver === 'local' && Labels[PROJECT_LABEL] === project;
     if (answer.status !== 201) return;
     const name = Name || networkShape.parse(parseJson(body)).Name;
@@ -214,7 +225,8 @@ export class ProjectLocator {
   }
 
   #newOf(project: string): readonly NewObject[] {
-    // Measure the age at the start of the choice, which can wait long for busy hosts. A volume that counted as new then must still move with the project.
+    // Measure the age at the start of the choice, which can wait long for busy hosts. A volume that counted
+    // as new then must still move with the project.
     const now = this.#choices.get(project)?.at ?? performance.now();
     const isNew = ({ collection, at }: NewObject) => collection === 'networks' || now - at < NEW_MS;
     return (this.#new.get(project) ?? []).filter(isNew);
@@ -226,7 +238,8 @@ export class ProjectLocator {
   }
 
   /**
-   * Removes the networks and volumes of a new project that no host can run. Keeps volumes with data. Never rejects.
+   * Removes the networks and volumes of a new project that no host can run. Keeps volumes with data. Never
+   * rejects.
    */
   async discard(ctx: Ctx, project: string): Promise<void> {
     for (const object of this.#newOf(project)) await this.#removeHere(ctx, object).catch(() => undefined);
@@ -234,8 +247,11 @@ export class ProjectLocator {
   }
 
   /**
-   * Moves the new networks and volumes of a project to `host`. Call it before the first container is created. It removes all of them here before it creates any there. So if `host` fails, nothing binds the project to this host, and no removal happens late, after a wait for `host`.
-   * @throws `conflict` if a volume is in use or has data. That volume stays, and binds the project to this host
+   * Moves the new networks and volumes of a project to `host`. Call it before the first container is created.
+   * It removes all of them here before it creates any there. So if `host` fails, nothing binds the project to
+   * this host, and no removal happens late, after a wait for `host`.
+   * @throws `conflict` if a volume is in use or has data. That volume stays, and binds the project to this
+   * host
    */
   async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
     const objects = host.peer === null ? [] : this.#newOf(project);
@@ -271,7 +287,8 @@ export class ProjectLocator {
     const { Driver, Mountpoint, Options } = volumeShape.parse(parseJson(text));
     // A volume of another driver may have the name by now.
     if (status === 404 || (status === 200 && Driver !== 'local')) return false;
-    // The user may have replaced it with a volume whose data is elsewhere. Such a volume has an empty directory, so compare the options too.
+    // The user may have replaced it with a volume whose data is elsewhere. Such a volume has an empty
+    // directory, so compare the options too.
     const isSame = isDeepStrictEqual(Options, volumeSpecShape.parse(parseJson(body)).DriverOpts ?? {});
     const isEmpty = () => unlessAborted(this.#isEmpty(Mountpoint), ctx.signal).catch(() => false);
     if (status === 200 && isSame && (await isEmpty()) && (await remove()).status === 204) return true;
@@ -284,8 +301,8 @@ export class ProjectLocator {
 }
 
 /**
- * Whether a local volume with these options is a plain directory, memory, or a share of a server (`:/path`, `//server/share`). Any other
- * device is a directory or a disk of this host.
+ * Whether a local volume with these options is a plain directory, memory, or a share of a server (`:/path`,
+ * `//server/share`). Any other device is a directory or a disk of this host.
  */
 function worksOnAnyHost(options: TextMap): boolean {
   const { device = '', o: flags = '' } = options;

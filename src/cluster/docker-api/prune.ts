@@ -1,4 +1,7 @@
-/** `prune` of containers, networks and volumes, on all available hosts: the lists show these objects of all hosts too. */
+/**
+ * `prune` of containers, networks and volumes, on all available hosts: the lists show these objects of all
+ * hosts too.
+ */
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -64,7 +67,10 @@ export async function prune(
   throw new AppError('unavailable', `${failures.join('; ')}. The other hosts are pruned`);
 }
 
-/** Returns the query for one host. Null if a filter excludes the host, or if its engine would delete more than the client asks for. */
+/**
+ * Returns the query for one host. Null if a filter excludes the host, or if its engine would delete more than
+ * the client asks for.
+ */
 async function queryFor(
   ctx: Ctx,
   proxy: ApiProxy,

@@ -10,7 +10,8 @@ import { filtersIn } from './filters.js';
  * Who answers a request:
  * - `object`: the host that has the object which the path names
  * - `own`: this host, for example for builds and images
- * - the others: this plugin, because they concern several hosts, or because their container is not in the path
+ * - the others: this plugin, because they concern several hosts, or because their container is not in the
+ *   path
  */
 export type RequestKind =
   | 'commit'
@@ -61,12 +62,18 @@ export interface ApiRequest {
   readonly userAgent: string;
 }
 
-/** True if the client is the command `docker` itself. False for Compose, also before 2.24, and for all other programs. */
+/**
+ * True if the client is the command `docker` itself. False for Compose, also before 2.24, and for all other
+ * programs.
+ */
 export function isDockerCommand({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
   return /^Docker-Client\/\d/.test(userAgent);
 }
 
-/** True if the client is Compose. Before 2.24, Compose calls itself like the command `docker`, but without a version. */
+/**
+ * True if the client is Compose. Before 2.24, Compose calls itself like the command `docker`, but without a
+ * version.
+ */
 export function isCompose({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
   return /compose|^Docker-Client\/unknown/i.test(userAgent);
 }
@@ -133,7 +140,8 @@ interface FirstRequest {
 }
 
 /**
- * Reads from a connection until the head of its first request is complete. Returns null if the client sends no request.
+ * Reads from a connection until the head of its first request is complete. Returns null if the client sends
+ * no request.
  */
 export async function readRequestHead(client: Duplex): Promise<FirstRequest | null> {
   let received = Buffer.alloc(0);
@@ -152,7 +160,8 @@ export async function readRequestHead(client: Duplex): Promise<FirstRequest | nu
 }
 
 /**
- * Rewrites the head so that the engine closes the connection after its answer, because the next request can be for another host.
+ * Rewrites the head so that the engine closes the connection after its answer, because the next request can
+ * be for another host.
  * @param url the new URL; null keeps the original one
  */
 export function headFor(head: string, url: string | null): Buffer {

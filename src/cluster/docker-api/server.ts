@@ -1,6 +1,7 @@
 /**
- * The cluster as one Docker engine: a unix socket that speaks Docker's API. Each connection carries one request, because the next one
- * may be for another host. Most requests are copied to an engine byte for byte; `answers.ts` has the others.
+ * The cluster as one Docker engine: a unix socket that speaks Docker's API. Each connection carries one
+ * request, because the next one may be for another host. Most requests are copied to an engine byte for byte;
+ * `answers.ts` has the others.
  */
 import type { Socket } from 'node:net';
 import { answerClient, connectClient, refuse } from '../engines/docker-client.js';
@@ -99,7 +100,9 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
 }
 
 /**
- * Chooses the host for a request of the kind `own`. Compose and other programs pull an image unless they can inspect it. So their inspection goes to a host that has the image, and their container later gets a copy. The `docker` command sees only the images of this host.
+ * Chooses the host for a request of the kind `own`. Compose and other programs pull an image unless they can
+ * inspect it. So their inspection goes to a host that has the image, and their container later gets a copy.
+ * The `docker` command sees only the images of this host.
  */
 async function hostForOwn(
   ctx: Ctx,
@@ -122,7 +125,10 @@ async function findObject(
   return place;
 }
 
-/** True if the host of a Compose project answers for the project. Its shared volumes can be known to any host (volumes.ts). */
+/**
+ * True if the host of a Compose project answers for the project. Its shared volumes can be known to any host
+ * (volumes.ts).
+ */
 function isForOneEngine(request: ApiRequest): boolean {
   const { collection, kind } = request;
   return kind === 'events' || (kind === 'list' && collection !== 'volumes' && !isDockerCommand(request));
@@ -140,7 +146,8 @@ async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promis
   }
   const project = isForOneEngine(request) ? projectIn(request) : '';
   if (project === '') return answerers[kind];
-  // Compose must see one engine. Otherwise it would take a project with the same name on another host for its own.
+  // Compose must see one engine. Otherwise it would take a project with the same name on another host for its
+  // own.
   const host = await api.projects.find(ctx, project);
   if (host) return { host, name };
   // While Compose waits for the events of a new project, the project can start on any host.

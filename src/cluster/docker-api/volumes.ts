@@ -1,6 +1,6 @@
 /**
- * The volumes of all hosts. Each engine has all volumes of a driver such as ours, but only its own view of them: it knows labels and
- * options only if it has created the volume, and only its own containers as users.
+ * The volumes of all hosts. Each engine has all volumes of a driver such as ours, but only its own view of
+ * them: it knows labels and options only if it has created the volume, and only its own containers as users.
  */
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
@@ -81,7 +81,8 @@ export async function listClusterVolumes(
 }
 
 /**
- * Returns the host of the project that a request names, because Compose must see the local volumes of only one engine. Null for other requests.
+ * Returns the host of the project that a request names, because Compose must see the local volumes of only
+ * one engine. Null for other requests.
  */
 async function onlyHostFor(
   ctx: Ctx,
@@ -109,7 +110,8 @@ async function askAllAndWaitFor(
 }
 
 /**
- * Returns a check of whether a container on any host uses a volume. If that is unknown, the check returns true, because users delete the volumes that are listed as dangling.
+ * Returns a check of whether a container on any host uses a volume. If that is unknown, the check returns
+ * true, because users delete the volumes that are listed as dangling.
  */
 async function findUsed(
   ctx: Ctx,
@@ -153,7 +155,8 @@ export async function answerVolume(
   });
   const others = proxy.hosts().filter(({ node }) => node !== host.node);
   const askOthers = () => proxy.askAll(ctx, { path: pathOf(name), version }, { hosts: others });
-  // Make the other engines notice the removal. Otherwise they keep the volume's labels, and a new volume with this name inherits them.
+  // Make the other engines notice the removal. Otherwise they keep the volume's labels, and a new volume with
+  // this name inherits them.
   if (isRemoval && answer.status === 204) await askOthers();
   const volume = asObject(parseJson(answer.text));
   if (!isShared(volume)) return answer;

@@ -7,7 +7,9 @@ import { connectStreams } from '../../lib/connect-streams.js';
 
 /** Copies bytes between a client and an engine until both have finished. */
 export function connectClient(client: Socket, engine: Duplex): void {
-  // The end of the input does not show whether the client is still reading. If the client has disconnected, even an empty write fails, which closes the connection to the engine. Otherwise a silent `docker attach` would stay open there.
+  // The end of the input does not show whether the client is still reading. If the client has disconnected,
+  // even an empty write fails, which closes the connection to the engine. Otherwise a silent `docker attach`
+  // would stay open there.
   engine.once('finish', () => {
     if (client.writable) client.write('');
   });
@@ -31,7 +33,8 @@ export function httpStatusFor({ code }: AppError): number {
  * @param requests after this number of requests the connection ends, because the next one may reach an engine
  */
 export function answerClient(client: Socket, requests: number, answer: RequestListener): void {
-  // Docker 20.10 sends an empty Host header; other clients send none. The passwords of all registries are in one header.
+  // Docker 20.10 sends an empty Host header; other clients send none. The passwords of all registries are in
+  // one header.
   const server = createHttpServer({ requireHostHeader: false, maxHeaderSize: 2 ** 20 }, answer);
   server.maxRequestsPerSocket = requests;
   server.emit('connection', client);
@@ -40,7 +43,8 @@ export function answerClient(client: Socket, requests: number, answer: RequestLi
 
 /**
  * Answers with an error in the format of Docker's API, so that `docker` prints the message.
- * @param requests how many requests to answer: after an error, `docker` asks four times for the API version, and then sends its command
+ * @param requests how many requests to answer: after an error, `docker` asks four times for the API version,
+ * and then sends its command
  */
 export function refuse(client: Socket, error: AppError, requests = 5): void {
   const body = JSON.stringify({ message: error.message });

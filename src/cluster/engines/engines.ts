@@ -34,9 +34,15 @@ export interface EngineHost {
 /** The hosts of the cluster. This host is the first one. */
 export type EngineHosts = readonly [own: EngineHost, ...others: EngineHost[]];
 
-/** Connections to one host that are opened at once. With more, the last handshake would not finish within `OPEN_MS`. */
+/**
+ * Connections to one host that are opened at once. With more, the last handshake would not finish within
+ * `OPEN_MS`.
+ */
 const MAX_CONCURRENT_OPENS = 24;
-/** With `/run/openebs/hosts/` before it and `.sock` after it, this is the longest path of a socket that Linux accepts. */
+/**
+ * With `/run/openebs/hosts/` before it and `.sock` after it, this is the longest path of a socket that Linux
+ * accepts.
+ */
 const MAX_NAME = 78;
 
 /** Lists the hosts of the cluster, and connects to their engines. */

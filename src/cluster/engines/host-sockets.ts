@@ -1,6 +1,6 @@
 /**
- * The Docker engine of each host of the cluster as a unix socket of this host. Whoever can use such a socket is root on that
- * host, so only root has access.
+ * The Docker engine of each host of the cluster as a unix socket of this host. Whoever can use such a socket
+ * is root on that host, so only root has access.
  */
 import { readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';

@@ -1,6 +1,7 @@
 /**
- * Connects other hosts of the cluster with the Docker engine of this host, if CLUSTER_API is on. It only copies bytes: Docker's API
- * upgrades connections in several ways, and a proxy that interprets them breaks some.
+ * Connects other hosts of the cluster with the Docker engine of this host, if CLUSTER_API is on. It only
+ * copies bytes: Docker's API upgrades connections in several ways, and a proxy that interprets them breaks
+ * some.
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
@@ -10,7 +11,9 @@ import { AppError } from '../../errors.js';
 import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import type { LinkRoutes, Route } from '../link/link.js';
 
-/** The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more. */
+/**
+ * The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more.
+ */
 export const OPEN_MS = 1500;
 
 /** The tunnel to the Docker engine of a host. */
@@ -22,7 +25,8 @@ export const engineRoute: Route<undefined> = {
 };
 
 /**
- * The same tunnel with a longer timeout, for a host with a heartbeat. If its kernel accepts the connection, the host is only busy: unauthenticated callers may fill its backlog.
+ * The same tunnel with a longer timeout, for a host with a heartbeat. If its kernel accepts the connection,
+ * the host is only busy: unauthenticated callers may fill its backlog.
  */
 export const liveEngineRoute: Route<undefined> = {
   ...engineRoute,

@@ -1,8 +1,9 @@
 /**
- * Which containers and local volumes exist on each host of the cluster, and which volumes the containers have. Each host keeps one record
- * (reporter.ts), also while it is switched off.
+ * Which containers and local volumes exist on each host of the cluster, and which volumes the containers
+ * have. Each host keeps one record (reporter.ts), also while it is switched off.
  *
- * A record can be older than the newest container. A caller that needs a current list asks first: every running host then reports again.
+ * A record can be older than the newest container. A caller that needs a current list asks first: every
+ * running host then reports again.
  */
 import type { Ctx } from '../../context.js';
 import type { ListedContainer } from '../../docker/containers.js';
@@ -21,7 +22,10 @@ export interface HostInventory {
 
 /** Reads what the hosts have reported, and asks them for new reports. */
 export interface Inventory {
-  /** Returns the last report of a host. Null if it has never reported, or if this version cannot read its record. */
+  /**
+   * Returns the last report of a host. Null if it has never reported, or if this version cannot read its
+   * record.
+   */
   read(ctx: Ctx, node: string): Promise<HostInventory | null>;
   /**
    * Asks all hosts to report.
@@ -59,7 +63,10 @@ export interface ListedInventory extends Pick<InventoryRecord, 'containers' | 'l
   readonly node: string;
 }
 
-/** Returns the last report of each host, also of those that are unavailable. Skips records that this version cannot read. */
+/**
+ * Returns the last report of each host, also of those that are unavailable. Skips records that this version
+ * cannot read.
+ */
 export async function listInventories(ctx: Ctx, state: Pick<State, 'range'>): Promise<ListedInventory[]> {
   const { entries } = await state.range(ctx, keys.inventories);
   return entries.flatMap((entry) => {
@@ -71,7 +78,9 @@ export async function listInventories(ctx: Ctx, state: Pick<State, 'range'>): Pr
 }
 
 /**
- * True if the plugin has not run on the host since it wrote its final list. Call it after reading the list, so that a start in between is noticed. If the plugin crashed before its first report, only a change of the host's record shows that it has run.
+ * True if the plugin has not run on the host since it wrote its final list. Call it after reading the list,
+ * so that a start in between is noticed. If the plugin crashed before its first report, only a change of the
+ * host's record shows that it has run.
  */
 async function hasNotRunSince(
   ctx: Ctx,
@@ -86,7 +95,8 @@ async function hasNotRunSince(
 }
 
 /**
- * True if the host listed its containers after the request. If the list claims a higher revision than its own record, etcd was replaced and its revisions have restarted: such a list proves nothing.
+ * True if the host listed its containers after the request. If the list claims a higher revision than its own
+ * record, etcd was replaced and its revisions have restarted: such a list proves nothing.
  */
 export function isNewerThan(
   { modRevision }: Pick<Entry, 'modRevision'>,

@@ -44,8 +44,8 @@ const CLOSE_MS = 4000;
 const LAST_LIST_MS = 1500;
 
 /**
- * Keeps this host's record in the inventory: lists the containers at the start, after each Docker event that may change the list,
- * whenever another host asks, and regularly. Writes only what has changed.
+ * Keeps this host's record in the inventory: lists the containers at the start, after each Docker event that
+ * may change the list, whenever another host asks, and regularly. Writes only what has changed.
  */
 export class InventoryReporter {
   readonly #options: InventoryReporterOptions;
@@ -73,7 +73,9 @@ export class InventoryReporter {
   }
 
   /**
-   * Marks the list as final: until the plugin runs again, Docker creates no container with one of its volumes. So other hosts can rely on the list while this host is switched off. If it restarts without a connection to etcd, they cannot notice that. Never throws.
+   * Marks the list as final: until the plugin runs again, Docker creates no container with one of its
+   * volumes. So other hosts can rely on the list while this host is switched off. If it restarts without a
+   * connection to etcd, they cannot notice that. Never throws.
    */
   async close(): Promise<void> {
     this.#closing.abort();
@@ -154,7 +156,8 @@ export class InventoryReporter {
   }
 
   /**
-   * @param last the previous record. Its list is used if the engine has stopped before the plugin, as in a shutdown
+   * @param last the previous record. Its list is used if the engine has stopped before the plugin, as in a
+   * shutdown
    */
   async #list(ctx: Ctx, last: InventoryRecord | null): Promise<Listed> {
     const { engine } = this.#options;
@@ -189,7 +192,8 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
 }
 
 /**
- * True if the list must be read again. A volume removal requests a new list anyway, but placement does not, and an unavailable host cannot be asked.
+ * True if the list must be read again. A volume removal requests a new list anyway, but placement does not,
+ * and an unavailable host cannot be asked.
  */
 function mayChangeList(item: StreamItem): boolean {
   if (item.kind === 'gap') return item.gap.reason !== 'renewed';

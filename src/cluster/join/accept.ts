@@ -1,4 +1,6 @@
-/** The cluster's side of a join: a public route of the link. It gives the same answer for every wrong token. */
+/**
+ * The cluster's side of a join: a public route of the link. It gives the same answer for every wrong token.
+ */
 import { isIP } from 'node:net';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -47,7 +49,8 @@ async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnsw
       'invalid join request: check that both hosts run the same version of the plugin',
     );
   const { id, secret, attempt, node, hostname } = parsed.data;
-  // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid tokens.
+  // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid
+  // tokens.
   await deps.tokens.check(ctx, id, secret);
   await rejectDuplicates(ctx, deps, parsed.data);
   await deps.tokens.use(ctx, id, attempt);

@@ -22,7 +22,10 @@ import {
 
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
   readonly token: JoinToken;
-  /** The address of this host for others. If it is null, the local address of the connection to the cluster is used. */
+  /**
+   * The address of this host for others. If it is null, the local address of the connection to the cluster is
+   * used.
+   */
   readonly advertise: string | null;
 }
 
@@ -34,7 +37,8 @@ const WRONG_AUTHORITY =
 
 /**
  * Asks the candidates in order, until one accepts this host.
- * @throws AppError `invalid_argument` or `conflict` if the cluster rejects this host, `unavailable` with all reasons
+ * @throws AppError `invalid_argument` or `conflict` if the cluster rejects this host, `unavailable` with all
+ * reasons
  */
 export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joining: Joining) {
   const { token, ...host } = joining;
@@ -145,7 +149,10 @@ function parse(text: string): unknown {
   }
 }
 
-/** Returns the TLS options for one connection. The certificates of all hosts are valid for its name, and its pass does not reveal the secret. */
+/**
+ * Returns the TLS options for one connection. The certificates of all hosts are valid for its name, and its
+ * pass does not reveal the secret.
+ */
 function tlsFor({ id, secret }: JoinToken) {
   return { servername: 'localhost', minVersion: 'TLSv1.3', ...withPass(id, hash('sha256', secret)) } as const;
 }

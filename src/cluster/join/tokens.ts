@@ -1,4 +1,7 @@
-/** Join tokens in shared state: the hash of the secret, the time of expiry, and the number of hosts that may join. */
+/**
+ * Join tokens in shared state: the hash of the secret, the time of expiry, and the number of hosts that may
+ * join.
+ */
 import { hash, timingSafeEqual } from 'node:crypto';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -59,7 +62,10 @@ export class Tokens {
     return { record, secret };
   }
 
-  /** The newest first. Deletes tokens that expired more than a day ago; until then users can see why one was rejected. */
+  /**
+   * The newest first. Deletes tokens that expired more than a day ago; until then users can see why one was
+   * rejected.
+   */
   async list(ctx: Ctx): Promise<JoinTokenRecord[]> {
     const { entries } = await this.#state.range(ctx, keys.joinTokens);
     const found = records.joinToken.decodeAll(entries);

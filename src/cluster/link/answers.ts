@@ -159,7 +159,8 @@ export class Answers {
       response.flushHeaders();
       await pipeline(answer, response);
     } finally {
-      // The call ends with its answer. Discard the unread body, so that Node notices the end of the connection.
+      // The call ends with its answer. Discard the unread body, so that Node notices the end of the
+      // connection.
       request.unpipe(body).resume();
       body.destroy();
     }
@@ -191,7 +192,8 @@ export class Answers {
   }
 
   /**
-   * Logs a failure at a low level, because the caller reports it to its user. A host with CLUSTER_API=off can reject calls to its engine many times a minute.
+   * Logs a failure at a low level, because the caller reports it to its user. A host with CLUSTER_API=off can
+   * reject calls to its engine many times a minute.
    */
   #noteFailure(reason: unknown): AppError {
     const error = AppError.from(reason);

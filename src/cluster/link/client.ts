@@ -34,7 +34,10 @@ export interface ClientDeps {
 /** What differs between the three kinds of calls. */
 interface Exchange<Result> {
   readonly headers: OutgoingHttpHeaders;
-  /** Sends the body, and waits for the result. An AppError is the answer of the other host; any other error is one of the connection. */
+  /**
+   * Sends the body, and waits for the result. An AppError is the answer of the other host; any other error is
+   * one of the connection.
+   */
   run(sent: ClientRequest): Promise<Result>;
 }
 

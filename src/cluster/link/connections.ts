@@ -1,5 +1,7 @@
 /**
- * Closes the connections to and from hosts that are lost, or no longer trusted. The kernel needs 15 minutes to give up a connection with unsent data, and a container that writes its output to it would block that long.
+ * Closes the connections to and from hosts that are lost, or no longer trusted. The kernel needs 15 minutes
+ * to give up a connection with unsent data, and a container that writes its output to it would block that
+ * long.
  */
 import type { Socket } from 'node:net';
 import type { Ctx } from '../../context.js';
@@ -9,12 +11,17 @@ import { sleep } from '../../lib/sleep.js';
 export interface Connection {
   readonly node: string;
   readonly socket: Socket;
-  /** Returns whether the caller is still trusted. Only a connection that the other host has opened has this. */
+  /**
+   * Returns whether the caller is still trusted. Only a connection that the other host has opened has this.
+   */
   readonly isTrusted?: () => boolean;
 }
 
 const MAX_FAILURES = 2;
-/** A connection may be silent for hours. After this time, the kernel's probes end it if the other host is gone. */
+/**
+ * A connection may be silent for hours. After this time, the kernel's probes end it if the other host is
+ * gone.
+ */
 const PROBE_AFTER_MS = 15_000;
 
 /** The open connections of the link. It checks only while there are any, so an idle host does nothing. */
@@ -26,7 +33,8 @@ export class Connections {
   #isChecking = false;
 
   /**
-   * @param isLost must call the host directly, and never reject. Heartbeats are no evidence, because etcd can run on the lost host
+   * @param isLost must call the host directly, and never reject. Heartbeats are no evidence, because etcd can
+   * run on the lost host
    */
   constructor(ctx: Ctx, isLost: (node: string) => Promise<boolean>, checkMs: number) {
     this.#ctx = ctx;

@@ -43,7 +43,10 @@ export class HostLink extends Routes implements Link {
     serveClock(ctx, this);
   }
 
-  /** Starts to accept calls, if this host has an address. Retries until the port is free, and then resolves. Never rejects. */
+  /**
+   * Starts to accept calls, if this host has an address. Retries until the port is free, and then resolves.
+   * Never rejects.
+   */
   async listen(): Promise<void> {
     const ctx = this.#ctx;
     const { node, trust, address, requestTimeoutMs = REQUEST_TIMEOUT_MS } = this.#options;
@@ -121,7 +124,8 @@ export class HostLink extends Routes implements Link {
 }
 
 /**
- * Gives a local handler the same signal as a remote one: it aborts when the result closes, or if `open` fails.
+ * Gives a local handler the same signal as a remote one: it aborts when the result closes, or if `open`
+ * fails.
  */
 async function whileOpen<Result extends Readable>(
   open: (closed: AbortSignal) => Promise<Result>,

@@ -1,17 +1,21 @@
 /**
- * The contract of the link: the service through which the plugins of a cluster call each other, by node ID. A higher layer declares a
- * route, serves it on each host, and calls it on any host. `clock.ts` is the smallest example.
+ * The contract of the link: the service through which the plugins of a cluster call each other, by node ID. A
+ * higher layer declares a route, serves it on each host, and calls it on any host. `clock.ts` is the smallest
+ * example.
  *
  * GUARANTEES
- * - Both sides prove who they are (trust.ts), and all bytes are encrypted. Only a public route is open to anybody else.
- * - A call to this host itself runs the handler directly, so it also works on a host without a cluster, where nothing listens.
- * - The signal of a handler aborts when its caller disconnects, is lost or is no longer trusted (connections.ts). So a handler can hold
- *   something for its caller, and release it on that signal.
+ * - Both sides prove who they are (trust.ts), and all bytes are encrypted. Only a public route is open to
+ *   anybody else.
+ * - A call to this host itself runs the handler directly, so it also works on a host without a cluster, where
+ *   nothing listens.
+ * - The signal of a handler aborts when its caller disconnects, is lost or is no longer trusted
+ *   (connections.ts). So a handler can hold something for its caller, and release it on that signal.
  * - The link retries nothing. After `unavailable`, the handler may have run.
  *
  * ERRORS
- * A call throws the AppError of the handler with the same code, or `unavailable` if the host cannot be reached, does not trust this
- * one, or does not serve the route. The message of another host follows "cannot ACTION host NAME: ", so it can call that host `it`.
+ * A call throws the AppError of the handler with the same code, or `unavailable` if the host cannot be
+ * reached, does not trust this one, or does not serve the route. The message of another host follows "cannot
+ * ACTION host NAME: ", so it can call that host `it`.
  */
 import type { Duplex, Readable } from 'node:stream';
 import type { z } from 'zod';
@@ -39,10 +43,14 @@ export interface Route<Input> {
   readonly action: string;
   /** The input travels as JSON: up to 1 MiB for a request, and up to 4 KiB for a stream or a tunnel. */
   readonly input: z.ZodType<Input>;
-  /** How long a caller waits for another host to begin its answer. Without it, only the caller's signal limits that. */
+  /**
+   * How long a caller waits for another host to begin its answer. Without it, only the caller's signal limits
+   * that.
+   */
   readonly timeoutMs?: number;
   /**
-   * How long a caller waits for the TCP connection. The other host's kernel accepts it even if the plugin is busy.
+   * How long a caller waits for the TCP connection. The other host's kernel accepts it even if the plugin is
+   * busy.
    */
   readonly connectTimeoutMs?: number;
 }
@@ -58,7 +66,10 @@ export interface LinkCall<Input> {
   readonly input: Input;
 }
 
-/** What the caller of a stream sends. The body can have any length. If it is cut off, its reader gets an error, never an early end. */
+/**
+ * What the caller of a stream sends. The body can have any length. If it is cut off, its reader gets an
+ * error, never an early end.
+ */
 export interface StreamUpload<Input> {
   readonly input: Input;
   readonly body: Readable;
@@ -73,7 +84,9 @@ export type RequestHandler<Input, Output> = (
   reportProgress: OnProgress,
 ) => Promise<Output>;
 
-/** Returns the answer to a stream, before or after it has read the body. The call ends when the answer ends. */
+/**
+ * Returns the answer to a stream, before or after it has read the body. The call ends when the answer ends.
+ */
 export type StreamHandler<Input> = (
   ctx: Ctx,
   call: LinkCall<Input> & StreamUpload<Input>,
@@ -82,7 +95,10 @@ export type StreamHandler<Input> = (
 /** Returns the connection at which the tunnel ends on this host, for example to a unix socket. */
 export type TunnelHandler<Input> = (ctx: Ctx, call: LinkCall<Input>) => Promise<Duplex>;
 
-/** A request that anybody may send, within the limits of the waiting room. The handler has to check the caller's credentials. */
+/**
+ * A request that anybody may send, within the limits of the waiting room. The handler has to check the
+ * caller's credentials.
+ */
 export interface PublicRoute {
   /** The whole path of a POST request. */
   readonly path: string;
@@ -117,9 +133,15 @@ export interface LinkCalls {
     input: Input,
     onProgress?: OnProgress,
   ): Promise<Output>;
-  /** Sends bytes, and returns the answer as soon as it begins. The answer can still fail, and the signal ends both directions. */
+  /**
+   * Sends bytes, and returns the answer as soon as it begins. The answer can still fail, and the signal ends
+   * both directions.
+   */
   stream<Input>(ctx: Ctx, node: string, route: Route<Input>, upload: StreamUpload<Input>): Promise<Readable>;
-  /** Opens a connection for any bytes, whose directions end separately. The signal only limits the time until it is open. */
+  /**
+   * Opens a connection for any bytes, whose directions end separately. The signal only limits the time until
+   * it is open.
+   */
   tunnel<Input>(ctx: Ctx, node: string, route: Route<Input>, input: Input): Promise<Duplex>;
 }
 

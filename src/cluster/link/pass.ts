@@ -1,10 +1,14 @@
 /**
- * A pass lets a host, or the holder of a join token, skip the waiting room (lib/waiting-room.ts). It travels in the TLS ClientHello, as an ALPN protocol name that no server selects, so the server can check it before the handshake, which costs a hundred times as much.
- * A pass grants nothing else: the certificate or the token is checked as always.
+ * A pass lets a host, or the holder of a join token, skip the waiting room (lib/waiting-room.ts). It travels
+ * in the TLS ClientHello, as an ALPN protocol name that no server selects, so the server can check it before
+ * the handshake, which costs a hundred times as much. A pass grants nothing else: the certificate or the
+ * token is checked as always.
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 
-/** The holder in the pass of a host begins with this. In any other pass, the holder is the ID of a join token. */
+/**
+ * The holder in the pass of a host begins with this. In any other pass, the holder is the ID of a join token.
+ */
 export const HOST_PASS = 'host';
 
 /** A pass, as the server finds it. */

@@ -30,7 +30,10 @@ export interface ServedPublicRoute {
   readonly route: PublicRoute;
 }
 
-/** The table of routes. Its methods that run a handler throw `unavailable` if there is none, and `invalid_argument` for a wrong input. */
+/**
+ * The table of routes. Its methods that run a handler throw `unavailable` if there is none, and
+ * `invalid_argument` for a wrong input.
+ */
 export class Routes implements LinkRoutes {
   readonly #requests = new Map<string, (call: IncomingCall, onProgress: OnProgress) => Promise<unknown>>();
   readonly #streams = new Map<string, (call: IncomingCall, body: Readable) => Promise<Readable>>();
@@ -90,7 +93,9 @@ function add<Entry>({ signal }: Ctx, table: Map<string, Entry>, name: string, en
   addAbortListener(signal, () => table.delete(name));
 }
 
-/** A missing route is not `not_found`: the caller would conclude that the object of its call does not exist. */
+/**
+ * A missing route is not `not_found`: the caller would conclude that the object of its call does not exist.
+ */
 function find<Entry>(table: ReadonlyMap<string, Entry>, { name }: IncomingCall): Entry {
   const entry = table.get(name);
   if (entry !== undefined) return entry;

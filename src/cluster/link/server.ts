@@ -1,4 +1,7 @@
-/** The TCP port of the link. A connection passes the waiting room (lib/waiting-room.ts), then TLS, and then gets its answer (answers.ts). */
+/**
+ * The TCP port of the link. A connection passes the waiting room (lib/waiting-room.ts), then TLS, and then
+ * gets its answer (answers.ts).
+ */
 import { addAbortListener } from 'node:events';
 import type { IncomingMessage, RequestListener } from 'node:http';
 import { createServer, type Server } from 'node:https';
@@ -46,7 +49,8 @@ export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps
 }
 
 function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: number): Server {
-  // A caller of a public route counts as unauthenticated even if it is a host, because connections.ts does not watch such calls for a loss of trust.
+  // A caller of a public route counts as unauthenticated even if it is a host, because connections.ts does
+  // not watch such calls for a loss of trust.
   const isFromHost = (request: IncomingMessage) =>
     request.url?.startsWith(ROUTE_PREFIX) === true && answers.callerOf(request) !== null;
   const answerHost: RequestListener = (request, response) => void answers.answer(request, response);
@@ -72,7 +76,8 @@ function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: numbe
     (isFromHost(request) ? answerHost : answerUnauthenticated)(request, response);
   });
   server.on('upgrade', (request, caller, head) => void answers.openTunnel(request, caller, head));
-  // This runs before Node's own listener, which starts TLS, so the new connection already uses the current certificates.
+  // This runs before Node's own listener, which starts TLS, so the new connection already uses the current
+  // certificates.
   server.prependListener('connection', () => {
     const current = trust.serverTls();
     if (current === presented) return;
@@ -86,7 +91,8 @@ function createTlsServer(trust: Trust, answers: Answers, requestTimeoutMs: numbe
 }
 
 /**
- * Closes the connection unless the request is complete in time. The waiting room sets no time limit for a caller that was a trusted host when it connected.
+ * Closes the connection unless the request is complete in time. The waiting room sets no time limit for a
+ * caller that was a trusted host when it connected.
  */
 function limitTime(request: IncomingMessage, ms: number): void {
   const { socket } = request;

@@ -17,13 +17,16 @@ export interface ConnectionDeps {
   readonly knownUrls: () => readonly string[];
 }
 
-/** After this number of attempts without a majority, this host also tries all hosts that it has ever known. */
+/**
+ * After this number of attempts without a majority, this host also tries all hosts that it has ever known.
+ */
 const SEARCH_AFTER = 3;
 const RECORD_MS = 5000;
 
 /**
- * Chooses the etcd members to which this host sends its requests. After a recovery, members of the old etcd may still form a
- * majority and answer. This host recognizes them by the incarnation that etcd stores, and never goes back to a lower one.
+ * Chooses the etcd members to which this host sends its requests. After a recovery, members of the old etcd
+ * may still form a majority and answer. This host recognizes them by the incarnation that etcd stores, and
+ * never goes back to a lower one.
  */
 export class EtcdConnection {
   readonly #deps: ConnectionDeps;
@@ -42,7 +45,10 @@ export class EtcdConnection {
     return entry === null ? 0 : (records.cluster.decode(entry.key, entry.value).incarnation ?? 0);
   }
 
-  /** Switches to these members and saves them. From then on this host rejects an etcd with a lower incarnation. */
+  /**
+   * Switches to these members and saves them. From then on this host rejects an etcd with a lower
+   * incarnation.
+   */
   async follow(endpoints: readonly string[], incarnation: number): Promise<void> {
     this.#failures = 0;
     const { etcd, membership } = this.#deps;
@@ -86,7 +92,8 @@ export class EtcdConnection {
 }
 
 /**
- * Returns the client URLs of all voters that have started. Null if there are none, for example right after `cluster init`.
+ * Returns the client URLs of all voters that have started. Null if there are none, for example right after
+ * `cluster init`.
  */
 export function voterUrlsOf({ members }: MemberList): readonly string[] | null {
   const urls = members

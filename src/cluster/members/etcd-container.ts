@@ -15,9 +15,9 @@ import {
 import { urlsOf } from './membership.js';
 
 /**
- * What the container of a member needs. A member starts as a new one only once. Before the first start the plugin stores a
- * random cluster token in a file outside of the data directory. After the first start it sets `formed` in that file: from then
- * on a missing data directory means a lost member.
+ * What the container of a member needs. A member starts as a new one only once. Before the first start the
+ * plugin stores a random cluster token in a file outside of the data directory. After the first start it sets
+ * `formed` in that file: from then on a missing data directory means a lost member.
  */
 export interface EtcdContainerOptions {
   readonly roles: RoleContainers;
@@ -37,7 +37,10 @@ export interface EtcdContainerOptions {
 export const ETCD_CONTAINER = 'openebs-etcd';
 /** The name of the temporary container that reads a copy of a member's data. */
 export const RESCUE_CONTAINER = 'openebs-etcd-rescue';
-/** On shutdown, etcd waits at most this time for the targets to stop first. A longer wait would delay the shutdown. */
+/**
+ * On shutdown, etcd waits at most this time for the targets to stop first. A longer wait would delay the
+ * shutdown.
+ */
 const DRAIN_SECONDS = 15;
 /** The name of etcd's configuration file in the spec of its container. */
 export const CONFIGURATION = 'etcd.json';
@@ -55,7 +58,9 @@ export async function ensureOwnEtcd(ctx: Ctx, options: EtcdContainerOptions): Pr
   return runMember(ctx, options, identity, 'may restart');
 }
 
-/** Whether this host may restart a healthy member now to change its image, settings or trusted authorities. */
+/**
+ * Whether this host may restart a healthy member now to change its image, settings or trusted authorities.
+ */
 export type RestartPermission = 'may restart' | 'must wait';
 
 /**
@@ -71,11 +76,12 @@ export async function runMember(
   const { paths, roles } = options;
   const wanted = containerOf(options, identity);
   const { status: found, forgotten } = await roles.observe(ctx, ETCD_CONTAINER);
-  // Some engines report a running container as exited. The plugin then recreates it, as if its image were outdated.
+  // Some engines report a running container as exited. The plugin then recreates it, as if its image were
+  // outdated.
   const status = found && forgotten === true ? { ...found, image: '' } : found;
   if (permission === 'must wait' && (await canWait(options, status, wanted))) return false;
-  // It is safe to recreate an outdated container: volumes keep working while etcd restarts, which takes about a second, and
-  // acknowledged writes are on disk.
+  // It is safe to recreate an outdated container: volumes keep working while etcd restarts, which takes about
+  // a second, and acknowledged writes are on disk.
   const isOutdated = status !== null && status.state !== 'draining' && status.image !== options.image;
   await failPoint('before etcd run');
   await (isOutdated ? roles.recreate(ctx, wanted) : roles.ensure(ctx, wanted));
@@ -87,7 +93,10 @@ export async function runMember(
   return true;
 }
 
-/** A member must restart at once if it serves no requests or listens at a former address: others connect to the new one. */
+/**
+ * A member must restart at once if it serves no requests or listens at a former address: others connect to
+ * the new one.
+ */
 async function canWait(
   { roles, image }: EtcdContainerOptions,
   status: RoleStatus | null,
@@ -150,7 +159,8 @@ function containerOf(options: EtcdContainerOptions, identity: MemberIdentity): R
         ['after', `${String(targetPorts.first)}-${String(targetPorts.last)}`],
         ['arg', `--config-file=/spec/${CONFIGURATION}`],
       ],
-      // The configuration is a secret because of the token: all users of the host can read the arguments of a process.
+      // The configuration is a secret because of the token: all users of the host can read the arguments of a
+      // process.
       secrets: {
         [CONFIGURATION]: JSON.stringify(configurationOf(options, identity)),
         [AUTHORITIES]: certificates.ca.toString(),
@@ -163,12 +173,16 @@ function containerOf(options: EtcdContainerOptions, identity: MemberIdentity): R
   };
 }
 
-/** JSON is valid YAML. etcd reads its own certificates again for each connection, the trusted ones only at its start. */
+/**
+ * JSON is valid YAML. etcd reads its own certificates again for each connection, the trusted ones only at its
+ * start.
+ */
 function configurationOf(
   { port, advertise }: EtcdContainerOptions,
   { token, name, initialCluster }: MemberIdentity,
 ) {
-  // Other hosts reach these ports through the gate, which bounds what unauthenticated callers cost (plugin/roles/gate.c).
+  // Other hosts reach these ports through the gate, which bounds what unauthenticated callers cost
+  // (plugin/roles/gate.c).
   const loopback = urlsOf(LOOPBACK, port);
   const { clientUrl, peerUrl } = urlsOf(advertise ?? LOOPBACK, port);
   const security = (side: 'server' | 'peer') => ({
@@ -190,14 +204,18 @@ function configurationOf(
     'initial-cluster-token': token,
     'client-transport-security': security('server'),
     'peer-transport-security': security('peer'),
-    // In milliseconds. Each tick wakes etcd, so this is the longest interval that etcd allows with an election timeout of 1 s.
+    // In milliseconds. Each tick wakes etcd, so this is the longest interval that etcd allows with an
+    // election timeout of 1 s.
     'heartbeat-interval': 200,
     'auto-compaction-mode': 'periodic',
-    // Old revisions use up the quota. Nobody needs them: after a long interruption a watch lists all keys again.
+    // Old revisions use up the quota. Nobody needs them: after a long interruption a watch lists all keys
+    // again.
     'auto-compaction-retention': '5m',
-    // In nanoseconds. Each write is in the write-ahead log before etcd acknowledges it, so the database need not commit ten times a second.
+    // In nanoseconds. Each write is in the write-ahead log before etcd acknowledges it, so the database need
+    // not commit ten times a second.
     'backend-batch-interval': 1e9,
-    // etcd keeps each write since its last snapshot in memory. This is the default of version 3.6; that of 3.5 is ten times as much.
+    // etcd keeps each write since its last snapshot in memory. This is the default of version 3.6; that of
+    // 3.5 is ten times as much.
     'snapshot-count': 10_000,
     'quota-backend-bytes': QUOTA_BYTES,
     'log-level': 'warn',

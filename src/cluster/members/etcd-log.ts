@@ -16,10 +16,10 @@ const METADATA = 1n;
 const HEAD_BYTES = 4096;
 
 /**
- * Reads from an etcd log which member it belongs to. The files of the log begin with two records: a checksum, then the IDs of
- * the member and its cluster. Each record starts with eight bytes, little-endian: the length of its protobuf, with the number
- * of padding bytes in the highest byte. The protobuf and the padding follow. Source: etcd's package wal; the format is the same
- * from etcd 3.0 to 3.6.
+ * Reads from an etcd log which member it belongs to. The files of the log begin with two records: a checksum,
+ * then the IDs of the member and its cluster. Each record starts with eight bytes, little-endian: the length
+ * of its protobuf, with the number of padding bytes in the highest byte. The protobuf and the padding follow.
+ * Source: etcd's package wal; the format is the same from etcd 3.0 to 3.6.
  *
  * Null if there is no log, or if its beginning is not readable. etcd itself rejects a damaged log.
  */

@@ -56,11 +56,15 @@ function failureOf({ host, id }: MemberView): MemberFailure | null {
 }
 
 /**
- * A member counts as down if it has not answered for this long. That is longer than the interval between two observations.
+ * A member counts as down if it has not answered for this long. That is longer than the interval between two
+ * observations.
  */
 const DOWN_AFTER_MS = 2500;
 
-/** The first check may come before the member has started, so a single failed check does not mean that it is down. */
+/**
+ * The first check may come before the member has started, so a single failed check does not mean that it is
+ * down.
+ */
 function startingStateOf({ started, unreachableMs, wasHealthy }: MemberView): StartingState | null {
   if (wasHealthy) return null;
   if (!started) return 'not started';
@@ -70,8 +74,8 @@ function startingStateOf({ started, unreachableMs, wasHealthy }: MemberView): St
 /** What this host knows about the etcd members, and what the plugin does about them. */
 export interface FormationView {
   /**
-   * `voter`, `learner`: this host runs an etcd member. `spare`: it could run one. `lost`: the data of its member is missing or unusable.
-   * `alone`: no other host can join this one.
+   * `voter`, `learner`: this host runs an etcd member. `spare`: it could run one. `lost`: the data of its
+   * member is missing or unusable. `alone`: no other host can join this one.
    */
   readonly role: MemberRole;
   /** Wanted number of voters. There are fewer if there are not enough hosts. */
@@ -93,7 +97,7 @@ export interface FormationView {
 export type MemberRole = 'alone' | 'voter' | 'learner' | 'spare' | 'lost';
 
 /**
- * Why a member that does not answer is not reported as down yet. `unseen`: this host started to check the member a moment ago,
- * and has got no answer yet.
+ * Why a member that does not answer is not reported as down yet. `unseen`: this host started to check the
+ * member a moment ago, and has got no answer yet.
  */
 export type StartingState = 'not started' | 'unseen';

@@ -1,5 +1,7 @@
 /**
- * Manages etcd on a host in a cluster. It reads the member list and applies it to this host every two seconds, or less often while the cluster is healthy. With the manager lock, it also changes the list or repairs a full etcd. It never does both at once, because a member does not answer during a defragmentation.
+ * Manages etcd on a host in a cluster. It reads the member list and applies it to this host every two
+ * seconds, or less often while the cluster is healthy. With the manager lock, it also changes the list or
+ * repairs a full etcd. It never does both at once, because a member does not answer during a defragmentation.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -28,7 +30,8 @@ export interface FormationParts extends ConnectionDeps, LocalMemberDeps, Observa
 
 const FAST_MS = 2000;
 /**
- * The slow interval applies after the cluster has been healthy for this long. A changed record or a status request ends it.
+ * The slow interval applies after the cluster has been healthy for this long. A changed record or a status
+ * request ends it.
  */
 const IDLE_AFTER_MS = 30_000;
 const SLOW_MS = 30_000;
@@ -106,7 +109,8 @@ export class Formation {
   }
 
   async #run(ctx: Ctx): Promise<void> {
-    // recall() reads the ID of this host's etcd member from a file. If the file is damaged, the first round reports it.
+    // recall() reads the ID of this host's etcd member from a file. If the file is damaged, the first round
+    // reports it.
     await this.local.recall().catch(() => undefined);
     while (!ctx.signal.aborted) {
       const hasChanged = await this.#runRound(ctx);
@@ -143,7 +147,8 @@ export class Formation {
       role: roleOf(this.local, members),
       voters,
       members: members.map(reportOf),
-      // A full etcd cannot store the manager's record, so show the progress of this host's database upkeep instead.
+      // A full etcd cannot store the manager's record, so show the progress of this host's database upkeep
+      // instead.
       doing: this.#databaseUpkeep.doing ?? (doing === '' ? null : doing),
       manager: node,
       problem: this.#problem,
@@ -181,7 +186,8 @@ export class Formation {
     let list = await this.#list(ctx);
     const incarnation = await this.#checkIncarnation(ctx);
     if (incarnation > this.#connection.incarnation) {
-      // The endpoints include members of the old and the new etcd, so the list may be from the old one. Read it again.
+      // The endpoints include members of the old and the new etcd, so the list may be from the old one. Read
+      // it again.
       await this.#connection.requireIncarnation(ctx, incarnation);
       list = await this.#list(ctx);
       await this.local.retireIfReplaced(ctx, list);
@@ -204,7 +210,9 @@ export class Formation {
     return hasChanged;
   }
 
-  /** Switches to a new etcd that a recovery has started on other hosts, which may have had no member before. */
+  /**
+   * Switches to a new etcd that a recovery has started on other hosts, which may have had no member before.
+   */
   async #followRecovery(ctx: Ctx): Promise<void> {
     this.#searchedAt = performance.now();
     await this.#connection.requireIncarnation(ctx, this.#connection.incarnation + 1).catch((err: unknown) => {
@@ -212,7 +220,10 @@ export class Formation {
     });
   }
 
-  /** After a recovery, members of the old etcd may still form a majority. Then this switches to the new etcd, and throws. */
+  /**
+   * After a recovery, members of the old etcd may still form a majority. Then this switches to the new etcd,
+   * and throws.
+   */
   async #checkIncarnation(ctx: Ctx): Promise<number> {
     const found = await this.#connection.readIncarnation(ctx);
     const known = this.#connection.incarnation;

@@ -2,9 +2,10 @@
  * Applies the etcd member list to this host, and reports the result to the cluster.
  *
  * INVARIANTS
- * - Only a list from a majority of the members counts. While this host can read none, it changes nothing. It never moves the
- *   data of a listed member aside, and never runs a member that is not listed.
- * - A member whose data is missing or unusable is only reported. The manager removes it if a majority remains (plan.ts).
+ * - Only a list from a majority of the members counts. While this host can read none, it changes nothing. It
+ *   never moves the data of a listed member aside, and never runs a member that is not listed.
+ * - A member whose data is missing or unusable is only reported. The manager removes it if a majority remains
+ *   (plan.ts).
  * - The plugin saves the ID of a newly assigned member to disk before it starts the member.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -46,7 +47,10 @@ export interface LocalMemberDeps {
 /** Starts, moves or retires the etcd member of this host, as the member list says. */
 export class LocalMember {
   readonly #deps: LocalMemberDeps;
-  /** ID of this host's member, even if its data is lost; null if the host has none, or if its ID is not known yet. */
+  /**
+   * ID of this host's member, even if its data is lost; null if the host has none, or if its ID is not known
+   * yet.
+   */
   memberId: string | null = null;
   /** The data of that member is missing or unusable. */
   lost = false;
@@ -76,13 +80,19 @@ export class LocalMember {
     await this.#report(ctx, failure);
   }
 
-  /** Removes this host's member if it belongs to the old etcd from before a recovery. The list must be from the new etcd. */
+  /**
+   * Removes this host's member if it belongs to the old etcd from before a recovery. The list must be from
+   * the new etcd.
+   */
   async retireIfReplaced(ctx: Ctx, { clusterId }: MemberList): Promise<void> {
     const mine = await readMemberIdentity(this.#deps.paths);
     if (mine && mine.clusterId !== clusterId) await this.#retire(ctx, mine);
   }
 
-  /** The first member of a cluster gets its ID when it starts. So this asks the running member for the ID, and saves it. */
+  /**
+   * The first member of a cluster gets its ID when it starts. So this asks the running member for the ID, and
+   * saves it.
+   */
   async #addId(ctx: Ctx, mine: MemberIdentity): Promise<MemberIdentity> {
     if (mine.member !== undefined || !mine.formed) return mine;
     const { members, paths, port } = this.#deps;
@@ -110,8 +120,8 @@ export class LocalMember {
     // Check the records first: the direct check below can miss a busy member that does not answer in time.
     const owner = await this.#findOtherOwner(ctx, found);
     if (owner) throw copiedDataError(this.#deps.paths, `host ${owner.hostname}`);
-    // The member list may already contain the new client URL of this host. A member that answers there is this host's own, not
-    // a duplicate.
+    // The member list may already contain the new client URL of this host. A member that answers there is
+    // this host's own, not a duplicate.
     await rejectDuplicateMember(ctx, this.#deps, {
       member: found.id,
       own: clientUrl,
@@ -135,14 +145,17 @@ export class LocalMember {
   }
 
   /**
-   * Finds a member that ran on this host before, but whose data is gone, or whose host has left the cluster and joined again. A member that has started once has a name. It must not start again: without its data it could vote twice, and acknowledged writes could be lost.
+   * Finds a member that ran on this host before, but whose data is gone, or whose host has left the cluster
+   * and joined again. A member that has started once has a name. It must not start again: without its data it
+   * could vote twice, and acknowledged writes could be lost.
    */
   async #findFormerMember(ctx: Ctx, { members }: MemberList, assigned?: string): Promise<Member | null> {
     const { node, state } = this.#deps;
     const peer = await state.get(ctx, keys.peer(node));
     const reported = peer && records.peer.decodeOrNull(peer)?.member;
     const former = members.find(({ id, name }) => name !== '' && (id === assigned || id === reported));
-    // This host may have reported another host's member as its own, while it had a copy of that member's data.
+    // This host may have reported another host's member as its own, while it had a copy of that member's
+    // data.
     return former && (await this.#findOtherOwner(ctx, former)) === null ? former : null;
   }
 
@@ -200,7 +213,10 @@ async function isLost(
   return failure?.isDamaged === true || (formed && !(await hasMemberData(paths)));
 }
 
-/** Returns false only if the member is certainly missing. The list cannot tell if the member has no ID yet, or if it is from another etcd cluster. */
+/**
+ * Returns false only if the member is certainly missing. The list cannot tell if the member has no ID yet, or
+ * if it is from another etcd cluster.
+ */
 function isListed({ clusterId, members }: MemberList, mine: MemberIdentity): boolean {
   if (mine.member === undefined || (mine.clusterId !== undefined && mine.clusterId !== clusterId))
     return true;

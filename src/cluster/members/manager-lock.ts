@@ -15,7 +15,10 @@ export interface ManagerLock {
   hold(ctx: Ctx): Promise<boolean>;
   /** Publishes what the manager does, together with `then`. Returns false if this host has lost the lock. */
   write(ctx: Ctx, doing: string, then?: readonly Operation[]): Promise<boolean>;
-  /** Publishes a change before it starts. Returns false without the lock, or while another host restarts its member. */
+  /**
+   * Publishes a change before it starts. Returns false without the lock, or while another host restarts its
+   * member.
+   */
   begin(ctx: Ctx, doing: string): Promise<boolean>;
   /** Reads which host is the manager, and what it does. */
   read(ctx: Ctx): Promise<ManagerRecord | null>;
@@ -23,7 +26,8 @@ export interface ManagerLock {
 }
 
 /**
- * Creates this host's handle for the lock. The lock is a key with a lease, and its creator is the manager. Each write checks that this host still owns the key.
+ * Creates this host's handle for the lock. The lock is a key with a lease, and its creator is the manager.
+ * Each write checks that this host still owns the key.
  */
 export function createManagerLock(node: string, state: LockState): ManagerLock {
   const key = keys.manager;

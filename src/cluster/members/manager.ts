@@ -1,4 +1,7 @@
-/** Changes the etcd members step by step (plan.ts). If the manager dies, the next one continues from what it finds. */
+/**
+ * Changes the etcd members step by step (plan.ts). If the manager dies, the next one continues from what it
+ * finds.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -35,7 +38,8 @@ export async function manage(ctx: Ctx, deps: ManagerDeps, observed: ObservedClus
   ctx.log.info({ step: step.kind, why: step.why }, 'changing the etcd members');
   try {
     await carryOut(ctx, deps, step);
-    // Hosts learn of a new voter only from the existing voters. If those were removed too early, the hosts would search for etcd for 20 s.
+    // Hosts learn of a new voter only from the existing voters. If those were removed too early, the hosts
+    // would search for etcd for 20 s.
     if (
       step.kind === 'promote' &&
       observed.members.every(({ learner, host }) => learner || (host?.unwanted ?? true))
@@ -43,8 +47,8 @@ export async function manage(ctx: Ctx, deps: ManagerDeps, observed: ObservedClus
       await sleep(deps.noticeMs, ctx.signal);
     return true;
   } catch (reason) {
-    // etcd refuses changes for some seconds after each one, and another host may have changed the members first. The next round
-    // checks again.
+    // etcd refuses changes for some seconds after each one, and another host may have changed the members
+    // first. The next round checks again.
     if (!hasCode(reason, 'unavailable', 'conflict')) throw reason;
     await lock.write(ctx, `${step.why}: ${AppError.from(reason).message}`);
     return false;
@@ -83,7 +87,10 @@ async function carryOut(
   }
 }
 
-/** Tells the host to start the member. Nobody deletes this record: the host ignores it after the member is removed. */
+/**
+ * Tells the host to start the member. Nobody deletes this record: the host ignores it after the member is
+ * removed.
+ */
 async function assign(
   ctx: Ctx,
   { lock, members }: ManagerDeps,

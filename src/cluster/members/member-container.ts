@@ -44,14 +44,19 @@ export class MemberContainer {
   /** The member needs a restart and waits for the restart lock. */
   isDue = false;
   #failure: MemberFailure | null = null;
-  /** Image and spec hash of the container when it was last found working. Saves reading files at each check. */
+  /**
+   * Image and spec hash of the container when it was last found working. Saves reading files at each check.
+   */
   #lastWorking = '';
 
   constructor(deps: MemberContainerDeps) {
     this.#deps = deps;
   }
 
-  /** Starts the member, if this host has one: its own if it runs alone, in a cluster the one that the manager assigned. */
+  /**
+   * Starts the member, if this host has one: its own if it runs alone, in a cluster the one that the manager
+   * assigned.
+   */
   async ensure(ctx: Ctx, permission: RestartPermission = 'must wait'): Promise<void> {
     this.isDue = !(await this.#exclusive(ctx, async () => {
       await this.#rejectWrongData(ctx);
@@ -85,7 +90,10 @@ export class MemberContainer {
     });
   }
 
-  /** Why the member cannot run; null if it runs, or if there is none. Repeats its last answer if it cannot find out now. */
+  /**
+   * Why the member cannot run; null if it runs, or if there is none. Repeats its last answer if it cannot
+   * find out now.
+   */
   async findFailure(ctx: Ctx): Promise<MemberFailure | null> {
     const found = await this.#diagnose(withDeadline(ctx, ASK_MS)).catch(() => this.#failure);
     if (!isSameFailure(found, this.#failure)) this.#failure = found;

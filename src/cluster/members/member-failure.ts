@@ -7,7 +7,10 @@ import { asObject, asText, parseJson } from '../../lib/json.js';
 export interface MemberFailure {
   /** What happens and why, as a sentence about etcd. */
   readonly cause: string;
-  /** The member can never run with its data. Otherwise the cause is its host, image or settings, and a new member would fail too. */
+  /**
+   * The member can never run with its data. Otherwise the cause is its host, image or settings, and a new
+   * member would fail too.
+   */
   readonly isDamaged: boolean;
 }
 
@@ -25,7 +28,8 @@ const MAX_REASON_LENGTH = 200;
 const STOPS = 'etcd stops at each start';
 
 /**
- * Errors of the kernel, of Go and of etcd that do not indicate damaged data. The opposite list would be too long: with damaged data, etcd, its log and its database panic with many different messages.
+ * Errors of the kernel, of Go and of etcd that do not indicate damaged data. The opposite list would be too
+ * long: with damaged data, etcd, its log and its database panic with many different messages.
  */
 const HOST_FAULTS = new RegExp(
   [
@@ -82,7 +86,8 @@ export function findCrashLoop(
 function failureOf(reason: string, hasWorked: boolean): MemberFailure {
   const shown = reason.slice(0, MAX_REASON_LENGTH);
   if (HOST_FAULTS.test(reason)) return { cause: `${STOPS} (${shown})`, isDamaged: false };
-  // Do not report the member as damaged. If the manager removed it, the other members would restart with the same bad image (member-restart.ts).
+  // Do not report the member as damaged. If the manager removed it, the other members would restart with the
+  // same bad image (member-restart.ts).
   if (!hasWorked && !DATA_FAULTS.test(reason))
     return {
       cause: `${STOPS}, and has never worked with this version of the plugin and its settings (${shown})`,
@@ -103,8 +108,8 @@ function reasonIn(line: string): string {
 }
 
 /**
- * Checks whether two failures have the same cause. Ignores numbers, which differ from crash to crash: each new text would be
- * logged, and written to etcd.
+ * Checks whether two failures have the same cause. Ignores numbers, which differ from crash to crash: each
+ * new text would be logged, and written to etcd.
  */
 export function isSameFailure(one: MemberFailure | null, other: MemberFailure | null): boolean {
   const kindOf = (failure: MemberFailure | null) => failure?.cause.replaceAll(/\w*\d\w*/g, '#');

@@ -1,4 +1,7 @@
-/** Identity of the etcd member in the data directory, stored outside of it: so the plugin notices a missing or swapped one. */
+/**
+ * Identity of the etcd member in the data directory, stored outside of it: so the plugin notices a missing or
+ * swapped one.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -20,7 +23,10 @@ import { logFilesIn, readDataOwner } from './etcd-log.js';
 const shape = z.object({
   /** Token of the etcd cluster: a new one each time a cluster is created. */
   token: z.string().min(1),
-  /** The member has served requests once. From then on a missing data directory means a lost member, never a new one. */
+  /**
+   * The member has served requests once. From then on a missing data directory means a lost member, never a
+   * new one.
+   */
   formed: z.boolean(),
   name: z.string().min(1),
   /** If this member has joined others, this lists all members at that time. */
@@ -72,8 +78,8 @@ export async function rejectUnknownData(paths: HostPaths): Promise<void> {
 }
 
 /**
- * Checks whether the data directory contains an etcd log. Without one, etcd would start as a new member. As in EtcdMember.pm,
- * an empty file does not count.
+ * Checks whether the data directory contains an etcd log. Without one, etcd would start as a new member. As
+ * in EtcdMember.pm, an empty file does not count.
  */
 export async function hasMemberData(paths: HostPaths): Promise<boolean> {
   const files = await logFilesIn(paths.view(paths.etcdData));
@@ -82,10 +88,11 @@ export async function hasMemberData(paths: HostPaths): Promise<boolean> {
 }
 
 /**
- * Moves the data of a former member to `former`, and deletes all but the last three there. The data moves before the identity
- * is removed: after a crash in between the member counts as lost, and this function runs again.
- * @param name of the new directory below `former`. Names must sort by time. An operation that may run several times passes the
- * same name each time: then only the data from before its first run is kept
+ * Moves the data of a former member to `former`, and deletes all but the last three there. The data moves
+ * before the identity is removed: after a crash in between the member counts as lost, and this function runs
+ * again.
+ * @param name of the new directory below `former`. Names must sort by time. An operation that may run several
+ * times passes the same name each time: then only the data from before its first run is kept
  */
 export async function archiveMemberData(
   paths: HostPaths,
@@ -93,12 +100,13 @@ export async function archiveMemberData(
 ): Promise<void> {
   const root = paths.view(paths.etcdData);
   const former = path.join(root, 'former');
-  // etcd can write to its directory. If it replaced `former` with a symbolic link, this function would delete other files of the host.
+  // etcd can write to its directory. If it replaced `former` with a symbolic link, this function would delete
+  // other files of the host.
   await removeUnlessDirectory(former);
   await mkdir(former, { recursive: true, mode: 0o700 });
   const [member, aside] = [path.join(root, 'member'), path.join(former, name)];
-  // An earlier run of the same operation has already moved the old data. The data here now is from that interrupted run, so
-  // nobody needs it.
+  // An earlier run of the same operation has already moved the old data. The data here now is from that
+  // interrupted run, so nobody needs it.
   if ((await readdir(former)).includes(name)) await rm(member, { recursive: true, force: true });
   else
     await rename(member, aside).catch((reason: unknown) => {
@@ -110,9 +118,10 @@ export async function archiveMemberData(
 }
 
 /**
- * A member whose data may be a copy, for example because a machine was cloned or a directory was restored on the wrong host. Two
- * processes with one member ID would vote twice and break etcd's guarantees. So the plugin never starts etcd with copied data, and
- * never changes that member's address in the member list to the address of this host.
+ * A member whose data may be a copy, for example because a machine was cloned or a directory was restored on
+ * the wrong host. Two processes with one member ID would vote twice and break etcd's guarantees. So the
+ * plugin never starts etcd with copied data, and never changes that member's address in the member list to
+ * the address of this host.
  */
 export interface PossibleCopy {
   readonly member: string;
@@ -124,7 +133,8 @@ const LIST_MS = 2000;
 
 /**
  * Checks that the data on this host belongs to its member.
- * @throws AppError `conflict` if somebody has put data of another member, or of another etcd cluster, into the directory
+ * @throws AppError `conflict` if somebody has put data of another member, or of another etcd cluster, into
+ * the directory
  */
 export async function rejectForeignData(
   paths: HostPaths,
@@ -143,8 +153,9 @@ export async function rejectForeignData(
 }
 
 /**
- * Checks that no other host runs this member. Call it only while no member runs on this host: then any process that answers
- * with the member's ID is a second one. Also checks the member's address in the member list, if etcd has a majority.
+ * Checks that no other host runs this member. Call it only while no member runs on this host: then any
+ * process that answers with the member's ID is a second one. Also checks the member's address in the member
+ * list, if etcd has a majority.
  * @throws AppError `conflict` if the member runs elsewhere
  */
 export async function rejectCopiedData(

@@ -1,7 +1,8 @@
 /**
- * Restarts the etcd member of this host for a new plugin version or certificate authority, when `planRestart` allows it and this host
- * has the lock. If a member does not work with the new image, it keeps that image: its data may have the new format already,
- * which an older etcd refuses. The other hosts then do not restart theirs.
+ * Restarts the etcd member of this host for a new plugin version or certificate authority, when `planRestart`
+ * allows it and this host has the lock. If a member does not work with the new image, it keeps that image:
+ * its data may have the new format already, which an older etcd refuses. The other hosts then do not restart
+ * theirs.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -31,7 +32,10 @@ export interface MemberRestartDeps {
   readonly pollMs?: number;
 }
 
-/** The time for a restart, even with a slow engine. After it, another host may restart its member if all others are healthy. */
+/**
+ * The time for a restart, even with a slow engine. After it, another host may restart its member if all
+ * others are healthy.
+ */
 const RESTART_MS = 180_000;
 const HEALTHY_MS = 60_000;
 const POLL_MS = 200;
@@ -140,8 +144,8 @@ export type RestartStep =
  *
  * INVARIANTS
  * - One member restarts at a time, and never while the manager changes the members.
- * - All other voters must be healthy and have caught up with the leader: then they are a majority without this one. So if a
- *   member fails with a new image, the others keep the old one.
+ * - All other voters must be healthy and have caught up with the leader: then they are a majority without
+ *   this one. So if a member fails with a new image, the others keep the old one.
  * - If this member is the leader, another one becomes leader first.
  * - A single member restarts at once: waiting would not help anybody.
  *

@@ -1,4 +1,7 @@
-/** How this host reaches its cluster: what it must know before etcd answers (one file on disk), and the URLs of a host. */
+/**
+ * How this host reaches its cluster: what it must know before etcd answers (one file on disk), and the URLs
+ * of a host.
+ */
 import { isIP, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { z } from 'zod';
@@ -13,7 +16,9 @@ const shape = z.object({
   advertise: z.string().min(1).nullable(),
   /** Last known client URLs of the etcd members. */
   endpoints: z.array(z.string()).readonly(),
-  /** Grows with each recovery. If two etcds claim to be this cluster, the one with the higher number is right. */
+  /**
+   * Grows with each recovery. If two etcds claim to be this cluster, the one with the higher number is right.
+   */
   incarnation: z.int().nonnegative(),
   /** ID of the last recovery that this host carried out. */
   change: z.string().optional(),
@@ -78,14 +83,18 @@ export function isLoopbackUrl(url: string): boolean {
   return /^https:\/\/(127\.|\[::1\])/.test(url);
 }
 
-/** Returns the port of the link, on which a host accepts other hosts and join requests. `port` is etcd's client port. */
+/**
+ * Returns the port of the link, on which a host accepts other hosts and join requests. `port` is etcd's
+ * client port.
+ */
 export function linkPortOf(port: number): number {
   return port + 2;
 }
 
 /**
  * Checks that other hosts can reach this host at an address.
- * @throws `invalid_argument` for an address at which etcd could not listen: undoing the change would be impossible
+ * @throws `invalid_argument` for an address at which etcd could not listen: undoing the change would be
+ * impossible
  */
 export function checkAdvertised(advertise: string, interfaces: Interfaces = networkInterfaces()): void {
   const shown = JSON.stringify(advertise.slice(0, 64));

@@ -1,4 +1,7 @@
-/** Collects the state of all members and hosts, and how long it has lasted while this process could observe it. */
+/**
+ * Collects the state of all members and hosts, and how long it has lasted while this process could observe
+ * it.
+ */
 import type { Ctx } from '../../context.js';
 import type { Codec } from '../state/codec.js';
 import { keys } from '../state/keys.js';
@@ -82,11 +85,13 @@ const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
 const PAUSE_MS = 60_000;
 /**
- * While a member has a problem, observations are at most this far apart. A longer gap means that etcd had no majority, or that this host was cut off or paused.
+ * While a member has a problem, observations are at most this far apart. A longer gap means that etcd had no
+ * majority, or that this host was cut off or paused.
  */
 const LONGEST_ROUND_MS = 15_000;
 /**
- * A longer gap is counted as this much time. It is not 0, so that a very slow host still replaces a dead member.
+ * A longer gap is counted as this much time. It is not 0, so that a very slow host still replaces a dead
+ * member.
  */
 const GAP_MS = 2000;
 
@@ -142,7 +147,8 @@ export class Observation {
   }
 
   /**
-   * Returns the total time for which this host has observed the members. It excludes most of a long gap: a gap says nothing about a member, and the first check after an outage often fails even for a healthy one.
+   * Returns the total time for which this host has observed the members. It excludes most of a long gap: a
+   * gap says nothing about a member, and the first check after an outage often fails even for a healthy one.
    */
   #advanceClock(): number {
     const now = this.#deps.now();
@@ -223,8 +229,8 @@ function read<T>(codec: Codec<T>, entries: readonly Entry[], key: string): T | n
 }
 
 /**
- * Finds the host of a member. Compares IDs if no host has the address: after a change of address, etcd knows the new one before
- * the host's record.
+ * Finds the host of a member. Compares IDs if no host has the address: after a change of address, etcd knows
+ * the new one before the host's record.
  */
 export function findHost(
   hosts: readonly ObservedHost[],

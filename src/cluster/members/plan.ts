@@ -2,22 +2,23 @@
  * Decides the next change of the etcd members: one step, from the wanted state and the last observation.
  *
  * INVARIANTS
- * - Each step changes one member, based on a fresh list from a majority. Without a majority nothing changes: if it is lost for
- *   good, a person must run `docker openebs cluster recover`.
+ * - Each step changes one member, based on a fresh list from a majority. Without a majority nothing changes:
+ *   if it is lost for good, a person must run `docker openebs cluster recover`.
  * - A new member is a learner until it has caught up. Until then nothing depends on it.
- * - A dead voter is removed before another one replaces it. Otherwise, with one of three voters dead, the two others would be
- *   no majority after a fourth one is added. A dead voter stays if neither a spare host nor its own host can get a new member.
- *   Exceptions: its host has to leave, or etcd tolerates more failures after the removal of all dead voters.
- * - A healthy voter that has to leave is replaced first and removed afterwards. If it is the leader, another voter becomes
- *   leader first.
+ * - A dead voter is removed before another one replaces it. Otherwise, with one of three voters dead, the two
+ *   others would be no majority after a fourth one is added. A dead voter stays if neither a spare host nor
+ *   its own host can get a new member. Exceptions: its host has to leave, or etcd tolerates more failures
+ *   after the removal of all dead voters.
+ * - A healthy voter that has to leave is replaced first and removed afterwards. If it is the leader, another
+ *   voter becomes leader first.
  * - The number of voters is odd, except between two steps: two voters are worse than one.
  * - A host that is unavailable for less than the grace time causes no change.
- * - A member whose data is missing or unusable counts as dead at once, and its ID is never used again. So does a member that
- *   does not answer, if its host was removed from the cluster.
+ * - A member whose data is missing or unusable counts as dead at once, and its ID is never used again. So
+ *   does a member that does not answer, if its host was removed from the cluster.
  * - Nothing changes while a member restarts, because it does not answer for a moment.
  *
- * Source of etcd's rules behind these invariants: its documentation of runtime reconfiguration, and mayAddMember/mayRemoveMember
- * in its server.go.
+ * Source of etcd's rules behind these invariants: its documentation of runtime reconfiguration, and
+ * mayAddMember/mayRemoveMember in its server.go.
  */
 import type { ObservedHost, MemberView, ObservedCluster } from './observation.js';
 
@@ -68,7 +69,8 @@ export function planMembers(cluster: ObservedCluster, limits: PlanLimits): Membe
 interface Analysis {
   readonly voters: readonly MemberView[];
   /**
-   * First the voters that can never return, then those that have been unreachable for longer than the grace time.
+   * First the voters that can never return, then those that have been unreachable for longer than the grace
+   * time.
    */
   readonly dead: readonly MemberView[];
   /** All voters that do not answer now, including the dead ones. */
@@ -142,7 +144,10 @@ export function hasCaughtUp({ started, unreachableMs, lag, log }: MemberView): b
   );
 }
 
-/** etcd promotes a learner with 90 % of the log. The plugin also requires that at most `MAX_LAG_ENTRIES` entries are missing. */
+/**
+ * etcd promotes a learner with 90 % of the log. The plugin also requires that at most `MAX_LAG_ENTRIES`
+ * entries are missing.
+ */
 const MAX_LAG_SHARE = 0.1;
 const MAX_LAG_ENTRIES = 500;
 
@@ -156,7 +161,8 @@ function planDead({ dead, leaving, spares, unhealthy, voters }: Analysis): Membe
   }
   const name = memberName(worst);
   const hasReplacement = spares.length > 0 || canGetNewMember(worst.host);
-  // With two of five voters dead, etcd tolerates no further failure. After the dead ones are removed, it tolerates one.
+  // With two of five voters dead, etcd tolerates no further failure. After the dead ones are removed, it
+  // tolerates one.
   const isSafer = Math.floor((voters.length - dead.length) / 2) < Math.floor(voters.length / 2);
   if (!hasReplacement && !isSafer && !leaving.includes(worst))
     return wait(`the member on ${name} is down, and no spare host can replace it`);

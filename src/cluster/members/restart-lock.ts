@@ -22,9 +22,10 @@ export interface RestartLock {
 }
 
 /**
- * Decides which host restarts its etcd member: the one that holds the key `keys.memberRestart`, with a lease. A host gets it only
- * while the manager of the members is idle, and the manager starts a change only while nobody holds it. Both check this in the
- * transaction that writes their own key, so only the first of them succeeds.
+ * Decides which host restarts its etcd member: the one that holds the key `keys.memberRestart`, with a lease.
+ * A host gets it only while the manager of the members is idle, and the manager starts a change only while
+ * nobody holds it. Both check this in the transaction that writes their own key, so only the first of them
+ * succeeds.
  */
 export function createRestartLock(
   node: string,

@@ -1,4 +1,7 @@
-/** Calls the URL of a notification, in the form that its service takes. No error contains more of the URL than its host. */
+/**
+ * Calls the URL of a notification, in the form that its service takes. No error contains more of the URL than
+ * its host.
+ */
 import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { urlToHttpOptions } from 'node:url';

@@ -19,7 +19,8 @@ export interface NotificationRequest {
 export interface NotificationView {
   readonly kind: NotificationKind;
   /**
-   * The host name in the URL. Missing if a restore has recorded that the former cluster had a URL, and the user has not set it again.
+   * The host name in the URL. Missing if a restore has recorded that the former cluster had a URL, and the
+   * user has not set it again.
    */
   readonly server?: string;
   readonly isForFailuresOnly: boolean;
@@ -57,7 +58,8 @@ export class Notifications {
   }
 
   /**
-   * Records that the former cluster had a notification of this kind, unless one exists already. Returns true if the user still has to set the URL.
+   * Records that the former cluster had a notification of this kind, unless one exists already. Returns true
+   * if the user still has to set the URL.
    */
   async noteFormer(ctx: Ctx, kind: NotificationKind): Promise<boolean> {
     const key = keys.notification(kind);
@@ -85,7 +87,9 @@ export class Notifications {
     });
   }
 
-  /** Calls all URLs. A call that fails is recorded, for `status`. Rejects only if shared state is unavailable. */
+  /**
+   * Calls all URLs. A call that fails is recorded, for `status`. Rejects only if shared state is unavailable.
+   */
   async send(ctx: Ctx, notice: Notice): Promise<void> {
     const { entries } = await this.#state.range(ctx, keys.notifications);
     await Promise.all(entries.map((entry) => this.#sendTo(ctx, entry, notice)));

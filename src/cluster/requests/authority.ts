@@ -1,4 +1,7 @@
-/** The requests that show the certificate authority of the cluster, and start its rotation (rotation/rotation.ts). */
+/**
+ * The requests that show the certificate authority of the cluster, and start its rotation
+ * (rotation/rotation.ts).
+ */
 import { randomUUID, X509Certificate } from 'node:crypto';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -17,7 +20,10 @@ import {
   reasonNotReady,
 } from '../rotation/progress.js';
 
-/** What `docker openebs cluster ca` shows. A fingerprint is the SHA-256 of a certificate, hexadecimal. Times are RFC 3339. */
+/**
+ * What `docker openebs cluster ca` shows. A fingerprint is the SHA-256 of a certificate, hexadecimal. Times
+ * are RFC 3339.
+ */
 export interface AuthorityView {
   readonly fingerprint: string;
   readonly goodUntil: string;

@@ -20,16 +20,24 @@ export interface RequestDeps {
   /** ID of the cluster that this host belongs to; null if this host has never read the cluster's record. */
   readonly clusterId: () => string | null;
   readonly volumes: () => readonly string[];
-  /** Rejects new creates and mounts until the returned function is called. Resolves when the running ones have ended. */
+  /**
+   * Rejects new creates and mounts until the returned function is called. Resolves when the running ones have
+   * ended.
+   */
   readonly pause: (ctx: Ctx, why: string) => Promise<() => void>;
   readonly discover: (ctx: Ctx, specification: string, token: JoinToken) => Promise<readonly Address[]>;
   /** Ends this process a moment later; the engine starts the next one. */
   readonly restart: (why: string) => void;
 }
 
-/** Answer to a request that changes this host's cluster. The next start of the plugin carries the change out. */
+/**
+ * Answer to a request that changes this host's cluster. The next start of the plugin carries the change out.
+ */
 export interface ClusterChange {
-  /** ID of the cluster that this host will belong to. Null: a new cluster of its own, which does not exist yet. */
+  /**
+   * ID of the cluster that this host will belong to. Null: a new cluster of its own, which does not exist
+   * yet.
+   */
   readonly cluster: string | null;
   /** Address at which other hosts will reach this host; null if no host can join it. */
   readonly advertise: string | null;

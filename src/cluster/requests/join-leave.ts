@@ -1,4 +1,7 @@
-/** The requests `cluster join` and `cluster leave`. The next start of the plugin carries them out (transition.ts). */
+/**
+ * The requests `cluster join` and `cluster leave`. The next start of the plugin carries them out
+ * (transition.ts).
+ */
 import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -34,7 +37,8 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
   if (options.advertise !== undefined) checkAdvertised(options.advertise);
   const { authority, caKey } = own.certificates();
   const { advertise } = own.membership();
-  // The same authority alone does not prove that this host is in the token's cluster: cloned virtual machines share one.
+  // The same authority alone does not prove that this host is in the token's cluster: cloned virtual machines
+  // share one.
   if (advertise !== null && fingerprintOf(authority) === token.authority)
     return { cluster: deps.clusterId(), advertise };
   rejectIfUnableToJoin(deps, deps.volumes());
@@ -57,7 +61,8 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
 }
 
 /**
- * Keeps creates and mounts paused until this process ends or the operation fails. Otherwise the host could create or mount a volume to which it then loses access.
+ * Keeps creates and mounts paused until this process ends or the operation fails. Otherwise the host could
+ * create or mount a volume to which it then loses access.
  */
 async function whilePaused<T>(paused: Promise<() => void>, operation: () => Promise<T>): Promise<T> {
   const resume = await paused;
@@ -69,7 +74,10 @@ async function whilePaused<T>(paused: Promise<() => void>, operation: () => Prom
   }
 }
 
-/** Reads from etcd, because the cache may be behind. Without etcd the cache is enough: nobody can create a volume then. */
+/**
+ * Reads from etcd, because the cache may be behind. Without etcd the cache is enough: nobody can create a
+ * volume then.
+ */
 async function readVolumes(ctx: Ctx, { state, volumes }: RequestDeps): Promise<readonly string[]> {
   const found = await state.range(withDeadline(ctx, ETCD_MS), keys.volumes).catch(() => null);
   return found ? found.entries.map(({ key }) => key.slice(keys.volumes.length)) : volumes();
@@ -109,7 +117,8 @@ export async function leave(
 }
 
 /**
- * Rejects while this host runs an operation. A host can be changing a volume in a shared pool without storing or using it.
+ * Rejects while this host runs an operation. A host can be changing a volume in a shared pool without storing
+ * or using it.
  */
 async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.unfinishedOperations);

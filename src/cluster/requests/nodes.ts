@@ -83,7 +83,10 @@ export function createNodeRequests(
   };
 }
 
-/** Deletes the records and events of the node, but no records of volumes. If its plugin still runs, it registers again. */
+/**
+ * Deletes the records and events of the node, but no records of volumes. If its plugin still runs, it
+ * registers again.
+ */
 export async function forgetNode(
   ctx: Ctx,
   state: State,
@@ -112,7 +115,8 @@ export async function forgetNode(
 }
 
 /**
- * Keeps the name of a removed host. Volume records have only its node ID, so users could not tell otherwise where the data of a lost volume is.
+ * Keeps the name of a removed host. Volume records have only its node ID, so users could not tell otherwise
+ * where the data of a lost volume is.
  */
 async function keepName(ctx: Ctx, state: State, node: string): Promise<Operation[]> {
   const [entry, stored, used] = await Promise.all([
@@ -148,8 +152,8 @@ const RESCUE =
   'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
 
 /**
- * Checks that no volume needs a node. With `isLost`, the host does not come back, so others can take over the volumes that it
- * used.
+ * Checks that no volume needs a node. With `isLost`, the host does not come back, so others can take over the
+ * volumes that it used.
  * @throws `in_use`
  */
 export async function rejectIfNodeInUse(
@@ -199,7 +203,10 @@ function lossOf({ replicas: [active, ...others], status }: VolumeRecord, node: s
   return (others[0] ?? active).node === node ? 'the data' : 'the move';
 }
 
-/** A volume whose record this version cannot read counts too, if that record or the record of its target mentions the node. */
+/**
+ * A volume whose record this version cannot read counts too, if that record or the record of its target
+ * mentions the node.
+ */
 async function readStoredVolumes(
   ctx: Ctx,
   state: Pick<State, 'range'>,
@@ -220,7 +227,10 @@ async function readStoredVolumes(
   });
 }
 
-/** Returns the names of the volumes that the node has attached, and the keys of unreadable attachments that mention it. */
+/**
+ * Returns the names of the volumes that the node has attached, and the keys of unreadable attachments that
+ * mention it.
+ */
 async function readAttachedVolumes(ctx: Ctx, state: Pick<State, 'range'>, node: string): Promise<string[]> {
   const { entries } = await state.range(ctx, keys.attachments);
   return entries.flatMap((entry) => {

@@ -1,4 +1,7 @@
-/** The requests `cluster recover` and `cluster state-backup restore`. The next start of the plugin carries them out (state-backup/replace-etcd.ts). */
+/**
+ * The requests `cluster recover` and `cluster state-backup restore`. The next start of the plugin carries
+ * them out (state-backup/replace-etcd.ts).
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { STATE_BACKUP_SUFFIX, readStateBackup } from '../state-backup/state-backups.js';
@@ -40,8 +43,8 @@ export async function decideRecovery(
 }
 
 /**
- * Rejects a recovery that could split the cluster. Only a host with a member may replace an etcd that has a majority: the old
- * members would continue beside the new one.
+ * Rejects a recovery that could split the cluster. Only a host with a member may replace an etcd that has a
+ * majority: the old members would continue beside the new one.
  */
 async function rejectWhileUnsafe(
   ctx: Ctx,

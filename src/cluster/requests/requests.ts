@@ -73,8 +73,8 @@ async function init(ctx: Ctx, deps: RequestDeps, { advertise, voters }: InitOpti
   checkAdvertised(advertise);
   const membership = own.membership();
   const { advertise: from } = membership;
-  // Other hosts can join only if etcd answers. But if the address of this host has changed, its etcd may answer only after the
-  // new address is set here.
+  // Other hosts can join only if etcd answers. But if the address of this host has changed, its etcd may
+  // answer only after the new address is set here.
   if (from === null || from === advertise) await own.members.list(withDeadline(ctx, ETCD_MS));
   else ctx.log.warn({ from, to: advertise }, 'the address of this host changes');
   if (voters !== undefined) await setVoters(ctx, deps, voters);

@@ -7,15 +7,18 @@ import { records } from '../state/records.js';
 import type { Operation, State } from '../state/state.js';
 import { readRotation } from './progress.js';
 
-/** A host that has received the authority normally reports within seconds. A rotation waits for it at most this long. */
+/**
+ * A host that has received the authority normally reports within seconds. A rotation waits for it at most
+ * this long.
+ */
 const JOIN_TIMEOUT_MS = 10 * 60_000;
 const REVOKE_MS = 5000;
 
 /**
- * Records that a host is joining. Call it before a joining host receives the authority: from then on each rotation waits for
- * that host. Deletes what the host reported before it last left the cluster.
- * @throws `conflict` while hosts use certificates of both authorities, because the new host would know only one; also if the
- * rotation has started another step at this moment
+ * Records that a host is joining. Call it before a joining host receives the authority: from then on each
+ * rotation waits for that host. Deletes what the host reported before it last left the cluster.
+ * @throws `conflict` while hosts use certificates of both authorities, because the new host would know only
+ * one; also if the rotation has started another step at this moment
  */
 export async function recordPendingJoin(
   ctx: Ctx,
@@ -28,8 +31,8 @@ export async function recordPendingJoin(
   const lease = await state.lease(ctx, JOIN_TIMEOUT_MS);
   const pendingJoin = { put: keys.pendingJoin(node), value, lease };
   const then: Operation[] = [pendingJoin, { delete: keys.rotationProgress(node) }];
-  // Writes the unchanged record again. If another host is about to start the next step, its transaction then fails, and it
-  // checks all hosts again.
+  // Writes the unchanged record again. If another host is about to start the next step, its transaction then
+  // fails, and it checks all hosts again.
   if (rotation) then.push({ put: keys.rotation, value: records.rotation.encode(rotation) });
   const held = await revokeUnlessHeld(ctx, lease, async () =>
     (await state.transact(ctx, { if: [same], then })).ok ? lease : null,

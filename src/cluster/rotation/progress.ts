@@ -44,7 +44,8 @@ export async function readRotation(ctx: Ctx, state: Pick<State, 'range'>): Promi
 }
 
 /**
- * Lists the hosts that a rotation waits for. Reads the host records after the pending joins: a host deletes its pending join only after it has written its record, so this order misses no host.
+ * Lists the hosts that a rotation waits for. Reads the host records after the pending joins: a host deletes
+ * its pending join only after it has written its record, so this order misses no host.
  */
 export async function participantsOf(
   ctx: Ctx,
@@ -94,13 +95,19 @@ export function nextStepOf(
   return rotationSteps[rotationSteps.indexOf(rotation.step) + 1] ?? null;
 }
 
-/** Checks whether a host has taken a step or a later one. It can be ahead after shared state was restored from a state backup. */
+/**
+ * Checks whether a host has taken a step or a later one. It can be ahead after shared state was restored from
+ * a state backup.
+ */
 export function hasTaken({ isJoining, taken }: Participant, { id, step }: Rotation): boolean {
   if (isJoining || taken?.rotation !== id) return false;
   return rotationSteps.indexOf(taken.step) >= rotationSteps.indexOf(step);
 }
 
-/** Says why a host cannot take part now, as the rest of a sentence that begins with its name. Returns null if it can. */
+/**
+ * Says why a host cannot take part now, as the rest of a sentence that begins with its name. Returns null if
+ * it can.
+ */
 export function reasonNotReady(host: Participant): string | null {
   if (host.isJoining) return 'is still joining';
   return host.alive ? null : 'is unavailable';

@@ -1,11 +1,13 @@
 /**
- * This host's part in rotating the certificate authority of the cluster. Each host takes the step in shared state, and reports it.
- * When all hosts have reported a step, the first host that notices starts the next one. Each host also has the step on its disk.
- * So if a recovery or a restore removes the rotation from shared state, a host records it there again.
+ * This host's part in rotating the certificate authority of the cluster. Each host takes the step in shared
+ * state, and reports it. When all hosts have reported a step, the first host that notices starts the next
+ * one. Each host also has the step on its disk. So if a recovery or a restore removes the rotation from
+ * shared state, a host records it there again.
  *
  * INVARIANTS
- * - A step starts when each host has taken the one before. So each host trusts the certificates of all others: no host uses a
- *   certificate of the new authority before all trust it, and none stops trusting the former one while a host still uses it.
+ * - A step starts when each host has taken the one before. So each host trusts the certificates of all
+ *   others: no host uses a certificate of the new authority before all trust it, and none stops trusting the
+ *   former one while a host still uses it.
  * - A host that joins during a rotation takes part from the moment when it receives the authority.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -25,7 +27,8 @@ export interface RotationDeps {
   /** Reads from disk which rotation this host takes part in; null if none. */
   readonly recall: () => Promise<RotationProgress | null>;
   /**
-   * Applies the step on this host. Returns false while the etcd member still waits for the restart lock. Idempotent.
+   * Applies the step on this host. Returns false while the etcd member still waits for the restart lock.
+   * Idempotent.
    */
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
@@ -66,7 +69,8 @@ export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolea
   if (await report(ctx, deps, seen, taken)) return true;
   const step = nextStepOf(rotation, await participantsOf(ctx, state, seen));
   if (step === 'wait') return true;
-  // Removed hosts can no longer read new CHAP accounts. This restricts the older accounts, which they may know.
+  // Removed hosts can no longer read new CHAP accounts. This restricts the older accounts, which they may
+  // know.
   if (step === null) await confineAccounts(ctx, state);
   // Another host may have changed the step first: then only that host logs it.
   if (await changeStep(ctx, state, { ...seen, rotation }, step))
@@ -87,7 +91,8 @@ async function report(
   const before = hosts.get(node);
   const now = taken ?? before?.taken ?? null;
   if (before && isDeepStrictEqual(before.taken, now) && !pendingJoins.has(node)) return false;
-  // Without these records the host has not joined completely yet, and a rotation waits for it because of its pending join.
+  // Without these records the host has not joined completely yet, and a rotation waits for it because of its
+  // pending join.
   const known = [await state.get(ctx, keys.peer(node)), await state.get(ctx, keys.node(node))];
   if (known.every((entry) => entry === null)) return false;
   const value = records.rotationProgress.encode({ schema: 1, node, taken: now });
@@ -144,9 +149,10 @@ async function changeStep(
 }
 
 /**
- * A host that was removed before the rotation may know the CHAP accounts with which other hosts log in to targets. An account
- * changes only with the next attachment. So until then the targets accept each account only from the address of the host that uses
- * it. Hosts that are no longer in the cluster lose their attachments.
+ * A host that was removed before the rotation may know the CHAP accounts with which other hosts log in to
+ * targets. An account changes only with the next attachment. So until then the targets accept each account
+ * only from the address of the host that uses it. Hosts that are no longer in the cluster lose their
+ * attachments.
  */
 async function confineAccounts(ctx: Ctx, state: Pick<State, 'range' | 'transact'>): Promise<void> {
   const { entries: nodes } = await state.range(ctx, keys.nodes);
@@ -158,8 +164,8 @@ async function confineAccounts(ctx: Ctx, state: Pick<State, 'range' | 'transact'
   for (const { key, modRevision, record: attachment } of attachments) {
     const { node } = attachment;
     const onlyFrom = addresses.get(node);
-    // If the record has changed since it was read, another host has already made this change, or there is a new attachment,
-    // which usually has a new account.
+    // If the record has changed since it was read, another host has already made this change, or there is a
+    // new attachment, which usually has a new account.
     const isSame = { key, modRevision };
     const isGone = [keys.node(node), keys.alive(node)].map((sign) => ({ key: sign, absent: true }) as const);
     if (onlyFrom === undefined)

@@ -59,7 +59,8 @@ function candidateOf(workload: Workload, host: CandidateHost, random: () => numb
   const place = strategy === 'local' && host.id === from ? 'the requesting host, ' : '';
   return {
     host,
-    // Among equal hosts, the name of the workload decides: this spreads workloads, and all hosts come to the same result.
+    // Among equal hosts, the name of the workload decides: this spreads workloads, and all hosts come to the
+    // same result.
     scores: [unmet, ...order[strategy], count, tieBreaker(name, host.id)],
     reason: `${place}${String(Math.round(100 * used))} % of its capacity used or promised to volumes, ${String(host.volumes.length)} volumes${preferences}`,
   };
@@ -71,7 +72,9 @@ function compare(one: readonly number[], other: readonly number[]): number {
 }
 
 /**
- * Returns the used share of the host's scarcest resource, including this workload. It is above 1 if the host is overcommitted. It counts the provisioned size of volumes as well as their data, so that a new volume counts immediately.
+ * Returns the used share of the host's scarcest resource, including this workload. It is above 1 if the host
+ * is overcommitted. It counts the provisioned size of volumes as well as their data, so that a new volume
+ * counts immediately.
  */
 function usedShare({ needs }: Workload, { pools, memory, processors }: CandidateHost): number {
   const { pool: name = '', bytes = 0 } = needs.disk ?? {};
@@ -181,7 +184,8 @@ export function findLackOfRoom({ needs: { disk }, node }: Workload, { pools }: C
   if (!disk) return null;
   const pool = Object.hasOwn(pools, disk.pool) ? pools[disk.pool] : undefined;
   if (!pool) return `has no pool ${disk.pool}`;
-  // A thin volume takes space only when data is written. So it may exceed the available space if the user names the host.
+  // A thin volume takes space only when data is written. So it may exceed the available space if the user
+  // names the host.
   const availableBytes = Math.max(0, pool.freeBytes - reserveOf(pool));
   if ((node !== null && disk.atOnce !== true) || availableBytes >= disk.bytes) return null;
   return `has ${formatSize(availableBytes)} available in pool ${disk.pool}, but ${formatSize(disk.bytes)} is needed`;

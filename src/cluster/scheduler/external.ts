@@ -1,6 +1,7 @@
 /**
- * A scheduler that runs as a separate program and listens on a unix socket, like Docker's plugins. Protocol: docs/placement.md.
- * It only gets the hosts that pass the built-in filters, so it cannot break the rules of the user. It can reject hosts.
+ * A scheduler that runs as a separate program and listens on a unix socket, like Docker's plugins. Protocol:
+ * docs/placement.md. It only gets the hosts that pass the built-in filters, so it cannot break the rules of
+ * the user. It can reject hosts.
  */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -17,7 +18,10 @@ interface SchedulerOptions {
   readonly view: (hostPath: string) => string;
 }
 
-/** Returns the scheduler that the settings ask for: the built-in one, or an external one with or without a fallback. */
+/**
+ * Returns the scheduler that the settings ask for: the built-in one, or an external one with or without a
+ * fallback.
+ */
 export function createScheduler({ path, onFailure, view }: SchedulerOptions): Scheduler {
   if (path === null) return builtInScheduler;
   const external = createExternalScheduler({ path, socketPath: view(path) });

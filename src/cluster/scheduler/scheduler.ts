@@ -9,7 +9,8 @@ export interface Scheduler {
   /** @throws `unavailable` while the scheduler cannot decide */
   check(ctx: Ctx): Promise<void>;
   /**
-   * Returns each host once: first the hosts that can run the workload, the best one first, then the others. Changes nothing.
+   * Returns each host once: first the hosts that can run the workload, the best one first, then the others.
+   * Changes nothing.
    * @throws `unavailable` if the scheduler cannot decide
    */
   rank(ctx: Ctx, workload: Workload, hosts: readonly CandidateHost[]): Promise<readonly HostVerdict[]>;
@@ -52,7 +53,10 @@ export interface CandidateHost {
   readonly unavailableMs: number | null;
   readonly isDrained: boolean;
   readonly labels: Readonly<Record<string, string>>;
-  /** Facts about its engine, with names in lower case: architecture, operatingsystem, kernelversion, storagedriver, ostype. */
+  /**
+   * Facts about its engine, with names in lower case: architecture, operatingsystem, kernelversion,
+   * storagedriver, ostype.
+   */
   readonly facts: Readonly<Record<string, string>>;
   readonly pools: Readonly<Record<string, PoolRoom>>;
   /** `usedBytes` is what containers have reserved. */

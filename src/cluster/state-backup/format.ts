@@ -1,12 +1,12 @@
 /**
- * The format of state backups: one gzipped text file. The first line describes the backup, and each other line is one entry. A
- * state backup does not contain:
+ * The format of state backups: one gzipped text file. The first line describes the backup, and each other
+ * line is one entry. A state backup does not contain:
  * - events
  * - records with a lease: their owner writes them again
  * - the inventory: containers change too quickly, and each host writes its list again
  * - the keys below `keys.transient`
- * - a rotation of the certificate authority: it contains the new private key, and somebody may copy a backup anywhere. Each
- *   host has the rotation on its disk
+ * - a rotation of the certificate authority: it contains the new private key, and somebody may copy a backup
+ *   anywhere. Each host has the rotation on its disk
  * - the passwords with which hosts log in to targets: a restore creates new ones (replace-etcd.ts)
  */
 import { hash } from 'node:crypto';
@@ -41,7 +41,10 @@ export interface StateBackup {
 
 export type StateBackupEntry = readonly [key: string, value: string];
 
-/** Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not need them. */
+/**
+ * Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not
+ * need them.
+ */
 export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Promise<StateSnapshot> {
   return etcd.rangeInPages(ctx, keys.root, keys.events);
 }
@@ -75,7 +78,10 @@ export async function encodeStateBackup({ entries, revision }: StateSnapshot, no
   return promisify(gzip)(`${JSON.stringify(first)}\n${lines}`);
 }
 
-/** Replaces the secret of an attachment. Returns a damaged record unchanged, so that it does not stop a backup. */
+/**
+ * Replaces the secret of an attachment. Returns a damaged record unchanged, so that it does not stop a
+ * backup.
+ */
 export function withSecret(key: string, value: string, chapSecret: string): string {
   if (!key.startsWith(keys.attachments)) return value;
   try {

@@ -1,12 +1,13 @@
 /**
- * Replaces a lost etcd with a new one with a single member, and fills it from a state backup or from the data of this host's member.
- * The old data is moved aside, so that members of the old and the new etcd can never vote together.
+ * Replaces a lost etcd with a new one with a single member, and fills it from a state backup or from the data
+ * of this host's member. The old data is moved aside, so that members of the old and the new etcd can never
+ * vote together.
  *
  * INVARIANTS
- * - A temporary etcd on loopback reads only a copy of the member's data. The flag `--force-new-cluster` makes it answer without
- *   the other members. It never runs on the original data, nor twice on the same copy.
- * - The new etcd has its own member IDs, cluster token and log. Hosts with the old etcd switch to the new one because of its
- *   higher incarnation.
+ * - A temporary etcd on loopback reads only a copy of the member's data. The flag `--force-new-cluster` makes
+ *   it answer without the other members. It never runs on the original data, nor twice on the same copy.
+ * - The new etcd has its own member IDs, cluster token and log. Hosts with the old etcd switch to the new one
+ *   because of its higher incarnation.
  */
 import { cp, mkdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -63,14 +64,18 @@ export async function recover(
   await failPoint('after transition engine');
   const found = await readSource(ctx, { backup, name }, parts);
   if (found === null) return null;
-  // archiveMemberData never overwrites a copy with the same name, so the data from before the first attempt is kept.
+  // archiveMemberData never overwrites a copy with the same name, so the data from before the first attempt
+  // is kept.
   await archiveMemberData(paths, path.basename(name, STATE_BACKUP_SUFFIX));
   await failPoint('after transition files');
   await ensureOwnEtcd(ctx, parts);
   return withEtcd(parts, (state) => loadStateBackup(ctx, found, state, parts.incarnation));
 }
 
-/** Gives up after ten minutes if nothing was changed yet: the host then returns to its old etcd and serves volumes again. */
+/**
+ * Gives up after ten minutes if nothing was changed yet: the host then returns to its old etcd and serves
+ * volumes again.
+ */
 async function readSource(
   ctx: Ctx,
   { backup, name }: { backup: string | null; name: string },
@@ -90,7 +95,9 @@ async function readSource(
   }
 }
 
-/** Writes the data of this host's member to a backup, unless an earlier attempt has done so. @returns its path */
+/**
+ * Writes the data of this host's member to a backup, unless an earlier attempt has done so. @returns its path
+ */
 async function backUpMember(ctx: Ctx, name: string, parts: RecoverParts): Promise<string> {
   const { paths, roles } = parts;
   const file = path.join(paths.stateBackups, name);
@@ -133,8 +140,9 @@ const GROUP = 100;
 const LOAD_TIMEOUT_MS = 300_000;
 
 /**
- * Loads a backup into a new etcd. The record of the cluster is written last, with the next incarnation (a number that grows
- * with each recovery). So if loading stops early, the next attempt notices and loads everything again.
+ * Loads a backup into a new etcd. The record of the cluster is written last, with the next incarnation (a
+ * number that grows with each recovery). So if loading stops early, the next attempt notices and loads
+ * everything again.
  *
  * @param state an empty etcd, or one that an earlier attempt has partly filled
  * @param known the incarnation that this host knows: an old backup may contain a lower one
@@ -162,7 +170,8 @@ export async function loadStateBackup(
   }
   const [, value = ''] = entries.find(([key]) => key === keys.cluster) ?? [];
   const record = { ...records.cluster.decode(keys.cluster, value), incarnation };
-  // Also replaces an old record: a host that has not noticed the recovery may have restored it (cluster/state/same-cluster.ts).
+  // Also replaces an old record: a host that has not noticed the recovery may have restored it
+  // (cluster/state/same-cluster.ts).
   await state.transact(limited, {
     if: [],
     then: [{ put: keys.cluster, value: records.cluster.encode(record) }],
@@ -171,16 +180,19 @@ export async function loadStateBackup(
 }
 
 /**
- * A volume that was being created during the backup may contain data by now. So it counts as ready, and no host treats it as
- * empty. Each attachment gets a new password. If a target still uses the old password, its host records that one again
- * (volumes/using/attach.ts).
+ * A volume that was being created during the backup may contain data by now. So it counts as ready, and no
+ * host treats it as empty. Each attachment gets a new password. If a target still uses the old password, its
+ * host records that one again (volumes/using/attach.ts).
  */
 function asRestored([key, value]: StateBackupEntry): StateBackupEntry {
   if (key.startsWith(keys.volumes)) return [key, value.replace('"status":"creating"', '"status":"ready"')];
   return [key, withSecret(key, value, newSecret())];
 }
 
-/** Members belong to the old etcd, a teardown would start again, and hosts record the progress of a rotation again. */
+/**
+ * Members belong to the old etcd, a teardown would start again, and hosts record the progress of a rotation
+ * again.
+ */
 function isObsolete(key: string): boolean {
   const exact: readonly string[] = [keys.cluster, keys.manager, keys.teardown];
   const prefixes = [keys.duties, keys.finishedTeardowns, keys.authority];

@@ -1,4 +1,7 @@
-/** State backups on this host. Hosts without an etcd member create them too, because the only host with one may be lost. */
+/**
+ * State backups on this host. Hosts without an etcd member create them too, because the only host with one
+ * may be lost.
+ */
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -49,7 +52,8 @@ export class StateBackups {
     const { keep, paths, read } = this.#deps;
     const made = await writeStateBackup(paths, await read(withDeadline(ctx, MAKE_TIMEOUT_MS)));
     const byAge = (await this.list()).toSorted((one, other) => ageOf(one) - ageOf(other));
-    // Keep the last backup of each former cluster: a host that has lost its state starts a new cluster, whose backups lack the former volumes.
+    // Keep the last backup of each former cluster: a host that has lost its state starts a new cluster, whose
+    // backups lack the former volumes.
     const expired = byAge
       .slice(keep)
       .filter((one) => byAge.find(({ cluster }) => cluster === one.cluster) !== one);
@@ -101,7 +105,10 @@ export class StateBackups {
   }
 }
 
-/** Returns the age of a backup. After the clock was set back, a backup can be from the future: then it counts as old. */
+/**
+ * Returns the age of a backup. After the clock was set back, a backup can be from the future: then it counts
+ * as old.
+ */
 function ageOf({ createdAt }: StateBackupFile): number {
   const ageMs = Date.now() - Date.parse(createdAt);
   return ageMs < 0 ? Infinity : ageMs;

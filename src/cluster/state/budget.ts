@@ -3,7 +3,9 @@ import type { Ctx } from '../../context.js';
 import { AppError, hasCode, isTimeout } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 
-/** The time limit of one operation: ends with the caller's signal, and after timeoutMs by the monotonic clock. */
+/**
+ * The time limit of one operation: ends with the caller's signal, and after timeoutMs by the monotonic clock.
+ */
 export interface Budget {
   readonly signal: AbortSignal;
   remainingMs(): number;
@@ -59,7 +61,8 @@ export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
 }
 
 /**
- * Uses gRPC's wording for a timeout. The reason of the caller's signal could claim that nothing was written, but that is unknown.
+ * Uses gRPC's wording for a timeout. The reason of the caller's signal could claim that nothing was written,
+ * but that is unknown.
  */
 function noAnswer(ms: number): Error {
   return new Error(`Deadline exceeded: no answer within ${String(Math.round(ms))} ms`);

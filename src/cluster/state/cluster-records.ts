@@ -11,7 +11,8 @@ const etcdUrl = z.string().regex(/^https:\/\/(\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5
 const number64 = z.string().regex(/^[0-9]{1,20}$/);
 
 /**
- * trust: hosts also trust the new authority. issue: they use certificates of the new one. forget: they trust only the new one.
+ * trust: hosts also trust the new authority. issue: they use certificates of the new one. forget: they trust
+ * only the new one.
  */
 export const rotationSteps = ['trust', 'issue', 'forget'] as const;
 
@@ -22,7 +23,9 @@ export const clusterRecords = {
   cluster: codec('cluster', {
     id: z.string(),
     createdAt: z.string(),
-    /** Each recovery adds one. If two etcds claim to be this cluster, the one with the higher number is valid. */
+    /**
+     * Each recovery adds one. If two etcds claim to be this cluster, the one with the higher number is valid.
+     */
     incarnation: z.int().nonnegative().optional(),
   }),
   formation: codec('formation', {
@@ -72,7 +75,10 @@ export const clusterRecords = {
     joined: z.int().nonnegative(),
     /** Maximum for `joined`. */
     hosts: z.int().positive(),
-    /** SHA-256 of the `attempt` of each counted join, so that a retry is not counted again (cluster/join/client.ts). */
+    /**
+     * SHA-256 of the `attempt` of each counted join, so that a retry is not counted again
+     * (cluster/join/client.ts).
+     */
     attempts: z.array(z.string()).optional(),
   }),
   teardown: codec('teardown', {
@@ -83,7 +89,8 @@ export const clusterRecords = {
     /** Hosts that take part. */
     nodes: z.array(z.string()),
     /**
-     * While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's lease expires.
+     * While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's
+     * lease expires.
      */
     decided: z.boolean(),
   }),

@@ -1,6 +1,6 @@
 /**
- * Converts records to values of shared state, and back. Each value gets a new `nonce`: if the answer to a write is lost, the
- * writer can still recognize its own value.
+ * Converts records to values of shared state, and back. Each value gets a new `nonce`: if the answer to a
+ * write is lost, the writer can still recognize its own value.
  */
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';

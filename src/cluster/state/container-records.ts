@@ -1,4 +1,7 @@
-/** The formats of the records about containers, their events, and what the registrator claims for them. They are a part of `records` (records.ts). */
+/**
+ * The formats of the records about containers, their events, and what the registrator claims for them. They
+ * are a part of `records` (records.ts).
+ */
 import { z } from 'zod';
 import { codec } from './codec.js';
 

@@ -21,7 +21,10 @@ export const keys = {
   /** A host has finished its part of the teardown. */
   finishedTeardown: (node: string) => `${root}/finished-teardowns/${node}`,
   finishedTeardowns: `${root}/finished-teardowns/`,
-  /** Lock with a lease: a host needs it to restart a healthy etcd member for a new image, new settings or a new CA. */
+  /**
+   * Lock with a lease: a host needs it to restart a healthy etcd member for a new image, new settings or a
+   * new CA.
+   */
   memberRestart: `${root}/member-restart`,
   /** All keys about rotations of the certificate authority. */
   authority: `${root}/authority/`,
@@ -35,14 +38,17 @@ export const keys = {
   pendingJoins: `${root}/authority/pending-joins/`,
   joinToken: (id: string) => `${root}/tokens/${id}`,
   joinTokens: `${root}/tokens/`,
-  /** Labels and drain state that users have set for a host. Users can change both while the host is unavailable. */
+  /**
+   * Labels and drain state that users have set for a host. Users can change both while the host is
+   * unavailable.
+   */
   nodeSettings: (node: string) => `${root}/settings/${node}`,
   allNodeSettings: `${root}/settings/`,
   /** Default placement of volumes. */
   placement: `${root}/placement`,
   /**
-   * Which containers a host has. Only the plugin writes here: `docker volume rm` relies on it. It belongs to no lease, because a
-   * host that is switched off keeps its containers.
+   * Which containers a host has. Only the plugin writes here: `docker volume rm` relies on it. It belongs to
+   * no lease, because a host that is switched off keeps its containers.
    */
   inventory: (node: string) => `${root}/inventory/${node}`,
   inventories: `${root}/inventory/`,
@@ -51,7 +57,8 @@ export const keys = {
   /** Lock with a lease: a host creates a container with this name through the Docker API of the cluster. */
   containerName: (name: string) => `${root}/container-names/${name}`,
   /**
-   * The former hosts of containers that were removed through the Docker API of the cluster. Many names share one key.
+   * The former hosts of containers that were removed through the Docker API of the cluster. Many names share
+   * one key.
    */
   formerContainers: (number: number) => `${root}/former-containers/${String(number)}`,
   node: (node: string) => `${root}/nodes/${node}`,
@@ -83,7 +90,8 @@ export const keys = {
   operation: (id: string) => `${root}/operations/unfinished/${id}`,
   unfinishedOperations: `${root}/operations/unfinished/`,
   /**
-   * The record of an operation that has ended. It has its own prefix, so that listing the running operations does not read all results.
+   * The record of an operation that has ended. It has its own prefix, so that listing the running operations
+   * does not read all results.
    */
   operationResult: (id: string) => `${root}/operations/results/${id}`,
   operationResults: `${root}/operations/results/`,
@@ -106,8 +114,8 @@ export const keys = {
   sharedKeys: `${root}/registry/shared/`,
   registry: `${root}/registry/`,
   /**
-   * Below `root`, the registrator's policies may write only to `objects` (what exists on each host), `services`, `vsms` (the
-   * targets of volumes) and `routes` (for Traefik, by instance of the policy).
+   * Below `root`, the registrator's policies may write only to `objects` (what exists on each host),
+   * `services`, `vsms` (the targets of volumes) and `routes` (for Traefik, by instance of the policy).
    */
   objects: `${root}/objects/`,
   services: `${root}/services/`,

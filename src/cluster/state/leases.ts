@@ -3,8 +3,9 @@ import type { Ctx } from '../../context.js';
 import type { Lease } from './state.js';
 
 /**
- * Attempts to create a key with this lease, and returns the result. Revokes the lease if the result is null or the attempt
- * fails: if only the answer was lost, the key exists, and this process would keep it alive without knowing that it holds it.
+ * Attempts to create a key with this lease, and returns the result. Revokes the lease if the result is null
+ * or the attempt fails: if only the answer was lost, the key exists, and this process would keep it alive
+ * without knowing that it holds it.
  */
 export async function revokeUnlessHeld<T>(
   ctx: Ctx,

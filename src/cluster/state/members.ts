@@ -45,7 +45,10 @@ export interface Alarm {
 }
 
 const STATUS_TIMEOUT_MS = 2_000;
-/** For compaction and defragmentation, e.g. of 2 GiB on a slow disk. One try gets 40 % of this time: four minutes. */
+/**
+ * For compaction and defragmentation, e.g. of 2 GiB on a slow disk. One try gets 40 % of this time: four
+ * minutes.
+ */
 const SLOW_TIMEOUT_MS = 600_000;
 const MAX_CLIENTS = 32;
 
@@ -59,8 +62,8 @@ export type EtcdMaintenance = Omit<Pick<EtcdMembers, keyof EtcdMembers>, keyof M
 
 /**
  * Lists, changes and maintains the members of an etcd cluster. Each change is sent only once.
- * @throws `conflict` when a member has this URL already; `unavailable` when etcd refuses the change at the moment (too few
- *   members are connected). After any other error, the result is unknown: list again.
+ * @throws `conflict` when a member has this URL already; `unavailable` when etcd refuses the change at the
+ * moment (too few members are connected). After any other error, the result is unknown: list again.
  */
 export class EtcdMembers {
   readonly #client: EtcdClient;
@@ -75,7 +78,8 @@ export class EtcdMembers {
 
   /**
    * The list that the majority agrees on, never the copy of a single member.
-   * @throws `unavailable`, `no_leader` or `deadline_exceeded` without a majority: then the members are unknown.
+   * @throws `unavailable`, `no_leader` or `deadline_exceeded` without a majority: then the members are
+   * unknown.
    */
   async list(ctx: Ctx): Promise<MemberList> {
     const answer = await this.#client.query(ctx, 'listing the members', (etcd, options) =>
@@ -226,7 +230,10 @@ export class EtcdMembers {
     return created;
   }
 
-  /** Sends the change only once. If the answer is lost, the list of members shows whether etcd made the change. */
+  /**
+   * Sends the change only once. If the answer is lost, the list of members shows whether etcd made the
+   * change.
+   */
   #change<T>(ctx: Ctx, doing: string, send: Send<T>): Promise<T> {
     return this.#client.once(ctx, async (etcd, options) => {
       try {
@@ -243,7 +250,9 @@ export class EtcdMembers {
   }
 }
 
-/** etcd's errors for a change that it refuses now, but may accept later. Source: server/etcdserver/errors.go */
+/**
+ * etcd's errors for a change that it refuses now, but may accept later. Source: server/etcdserver/errors.go
+ */
 const temporaryRefusal = /unhealthy cluster|not enough started members|too many learner|too many members/i;
 
 function toMember({ ID, name, peerURLs, clientURLs, isLearner }: IMember): Member {

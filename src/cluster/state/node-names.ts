@@ -6,8 +6,8 @@ import { records } from './records.js';
 import type { State } from './state.js';
 
 /**
- * Reads the names of all hosts, for messages. Includes removed hosts that still store volumes. `KnownVolumes.nodeNames` does
- * the same without shared state.
+ * Reads the names of all hosts, for messages. Includes removed hosts that still store volumes.
+ * `KnownVolumes.nodeNames` does the same without shared state.
  */
 export async function readNames(ctx: Ctx, state: Pick<State, 'range'>): Promise<NameOf> {
   const [nodes, former] = await Promise.all([

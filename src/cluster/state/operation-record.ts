@@ -12,7 +12,8 @@ export type NewOperation = Pick<
 export type Parent = NonNullable<OperationRecord['parent']>;
 
 /**
- * Derives the ID of a child from its parent and its name. So a parent finds its child without saved state, and cannot start it twice. The ID is longer than the random IDs, so it never equals one of them.
+ * Derives the ID of a child from its parent and its name. So a parent finds its child without saved state,
+ * and cannot start it twice. The ID is longer than the random IDs, so it never equals one of them.
  */
 export function childId({ id, child }: Parent): string {
   return hash('sha256', `${id}/${child}`).slice(0, 12);

@@ -1,17 +1,17 @@
 /**
- * This host's copy of the records in shared state: watches keep it up to date in memory, and a file keeps it for a start
- * without etcd.
+ * This host's copy of the records in shared state: watches keep it up to date in memory, and a file keeps it
+ * for a start without etcd.
  *
- * Docker calls Get before nearly everything, and takes any error for "does not exist". So answers come from here and never wait
- * for etcd.
+ * Docker calls Get before nearly everything, and takes any error for "does not exist". So answers come from
+ * here and never wait for etcd.
  *
  * INVARIANTS
- * - Our own write is visible here before the call that made it returns. It stays visible until the watch has reached its
- *   revision.
- * - The file is replaced as a whole and has a checksum. A damaged file is renamed, reported, and rebuilt from etcd. Until
- *   then, the cache is not `complete`, and nobody may conclude that a key does not exist.
- * - A listing of shared state replaces everything else, even with lower revisions: an etcd that was restored from a state backup, or
- *   replaced, counts from a lower number.
+ * - Our own write is visible here before the call that made it returns. It stays visible until the watch has
+ *   reached its revision.
+ * - The file is replaced as a whole and has a checksum. A damaged file is renamed, reported, and rebuilt from
+ *   etcd. Until then, the cache is not `complete`, and nobody may conclude that a key does not exist.
+ * - A listing of shared state replaces everything else, even with lower revisions: an etcd that was restored
+ *   from a state backup, or replaced, counts from a lower number.
  */
 import { createHash } from 'node:crypto';
 import { mkdir, readFile, rename } from 'node:fs/promises';
@@ -118,7 +118,8 @@ export class RecordCache {
     const before = this.#entries.get(key);
     const entry = await this.#options.state.get(ctx, key);
     const former = new Map([[key, this.get(key)]]);
-    // Ignores an answer without an entry if the key was written during the read: the answer is older than the write.
+    // Ignores an answer without an entry if the key was written during the read: the answer is older than the
+    // write.
     const isNew = entry
       ? this.#advance(key, entry.modRevision, entry)
       : this.#entries.get(key) === before && this.#set(key, null);
@@ -127,7 +128,9 @@ export class RecordCache {
   }
 
   /**
-   * Applies the result of our own transaction, and saves it to disk. Never rejects: retries a failed save later. The wait for the disk is limited, because a host whose disk hangs must still hand its projects over to other hosts.
+   * Applies the result of our own transaction, and saves it to disk. Never rejects: retries a failed save
+   * later. The wait for the disk is limited, because a host whose disk hangs must still hand its projects
+   * over to other hosts.
    */
   async record(revision: number, changes: readonly RecordedChange[]): Promise<void> {
     for (const change of changes) {
@@ -144,8 +147,8 @@ export class RecordCache {
   }
 
   /**
-   * Stores a decision of this host while shared state is unavailable. The entry has revision 0, so any entry from shared state
-   * replaces it. Saves like `record`.
+   * Stores a decision of this host while shared state is unavailable. The entry has revision 0, so any entry
+   * from shared state replaces it. Saves like `record`.
    */
   async assume(key: string, value: string): Promise<void> {
     this.#ahead.delete(key);
@@ -198,12 +201,14 @@ export class RecordCache {
   }
 
   /**
-   * Applies a result that may be newer than the last event of the watch. Ignores an older result, except after `assume`.
+   * Applies a result that may be newer than the last event of the watch. Ignores an older result, except
+   * after `assume`.
    */
   #advance(key: string, revision: number, entry: Entry | null): boolean {
     const prefix = this.#options.prefixes.find((one) => key.startsWith(one)) ?? '';
     const isOlder = revision <= Math.max(this.#reported.get(prefix) ?? 0, this.#ahead.get(key) ?? 0);
-    // An unknown key counts as new: after a restore of etcd, revisions start again, and the watch may not know that yet.
+    // An unknown key counts as new: after a restore of etcd, revisions start again, and the watch may not
+    // know that yet.
     if (isOlder && (this.#entries.get(key)?.modRevision ?? 0) !== 0) return false;
     this.#ahead.set(key, revision);
     return this.#set(key, entry);
@@ -259,8 +264,8 @@ function statesIn(event: WatchEvent, known: () => readonly Entry[]): Map<string,
 }
 
 /**
- * ok: the file was read. missing: there was no file, as at the first start. damaged: the file was unusable. rebuilt: it was
- * unusable, and this process has since read all records from etcd.
+ * ok: the file was read. missing: there was no file, as at the first start. damaged: the file was unusable.
+ * rebuilt: it was unusable, and this process has since read all records from etcd.
  */
 export interface CacheStart {
   readonly state: 'ok' | 'missing' | 'damaged' | 'rebuilt';

@@ -1,7 +1,7 @@
 /**
- * The formats of the values in shared state. Each value is JSON with a `schema` number, which is checked on read. Fields that
- * this version does not know survive a rewrite. A newer schema is rejected with the reason, and never rewritten (codec.ts). What
- * each record is for: keys.ts.
+ * The formats of the values in shared state. Each value is JSON with a `schema` number, which is checked on
+ * read. Fields that this version does not know survive a rewrite. A newer schema is rejected with the reason,
+ * and never rewritten (codec.ts). What each record is for: keys.ts.
  */
 import { isIP } from 'node:net';
 import { z } from 'zod';
@@ -14,8 +14,8 @@ import { type Codec, codec } from './codec.js';
 import { containerRecords } from './container-records.js';
 
 /**
- * Values of records become parts of paths, of container specs, and of arguments for programs that run as root. These patterns
- * prevent a damaged or hostile record from injecting other paths or arguments.
+ * Values of records become parts of paths, of container specs, and of arguments for programs that run as
+ * root. These patterns prevent a damaged or hostile record from injecting other paths or arguments.
  */
 const id = z.string().regex(/^[a-z0-9][a-z0-9-]{0,40}$/);
 export { id as idShape };
@@ -74,25 +74,29 @@ const link = z.object({
 export type LinkRecord = z.infer<typeof link>;
 
 /**
- * The data of a volume in one pool. Replicas are part of the volume's record, so each transaction that attaches a volume also checks
- * where its data is, and no host ever knows a volume without its replicas.
+ * The data of a volume in one pool. Replicas are part of the volume's record, so each transaction that
+ * attaches a volume also checks where its data is, and no host ever knows a volume without its replicas.
  */
 const replica = z.looseObject({
   /** The host with the pool; null for a pool that all hosts share. */
   node: z.string().nullable(),
   /**
-   * Only in a shared pool: the host that runs the storing plan. It is the last host that has requested a change of the data.
+   * Only in a shared pool: the host that runs the storing plan. It is the last host that has requested a
+   * change of the data.
    */
   controller: z.string().optional(),
   pool,
   /** The size that the data has now. */
   sizeBytes: recordedOptions.sizeBytes,
   /**
-   * The current size of the file system. It is set only after the data has grown, until the file system has grown too.
+   * The current size of the file system. It is set only after the data has grown, until the file system has
+   * grown too.
    */
   fileSystemBytes: recordedOptions.sizeBytes.optional(),
   /**
-   * Missing data is an error only in the state `ready`. In the other states the data may not exist yet (`creating`), still be in the trash (`restoring`), not be in its final place (`cutover`), or already be deleted (`deleting`).
+   * Missing data is an error only in the state `ready`. In the other states the data may not exist yet
+   * (`creating`), still be in the trash (`restoring`), not be in its final place (`cutover`), or already be
+   * deleted (`deleting`).
    */
   state: z.enum(['creating', 'restoring', 'cutover', 'ready', 'deleting']),
   /** Each deliberate change of the data's size or place adds one. */
@@ -108,8 +112,8 @@ const reservation = z.looseObject({
   kind: z.string(),
   node: z.string(),
   /**
-   * none: containers use the volume as always. mounted: that node keeps it mounted, as it does for a container. exclusive: no host may
-   * attach it.
+   * none: containers use the volume as always. mounted: that node keeps it mounted, as it does for a
+   * container. exclusive: no host may attach it.
    */
   hold: z.enum(['none', 'mounted', 'exclusive']),
 });
@@ -117,7 +121,10 @@ const reservation = z.looseObject({
 /** The part of a volume's record that names the operation which has reserved it. */
 export type Reservation = z.infer<typeof reservation>;
 
-/** An operation writes files into the volume, and no container may mount it before they are complete (operations/populating/). */
+/**
+ * An operation writes files into the volume, and no container may mount it before they are complete
+ * (operations/populating/).
+ */
 const populating = z.looseObject({
   /** ID and kind of the operation, and the node that runs it. */
   operation: id,
@@ -135,7 +142,8 @@ const deletion = z.object({
   /** RFC 3339, by the clock of the host with the data. */
   deletedAt: z.string(),
   /**
-   * RFC 3339. An estimate for display, valid if the plugin keeps running. The host with the data decides (volumes/trash/expiry.ts).
+   * RFC 3339. An estimate for display, valid if the plugin keeps running. The host with the data decides
+   * (volumes/trash/expiry.ts).
    */
   expiresAt: z.string(),
   /** The space that a purge frees in the pool. */
@@ -182,7 +190,10 @@ const volumeShape = {
   growsAtNextMount: z.boolean().optional(),
   /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
   offlineGrowthFailed: z.boolean().optional(),
-  /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
+  /**
+   * Containers use the first one, the active replica. Any others belong to an operation, which creates and
+   * deletes their data.
+   */
   replicas: z.tuple([replica], replica).readonly(),
   /** The sector size of its device. */
   sectorBytes: z.literal(sectorSizes).default(512),
@@ -196,11 +207,16 @@ const volumeShape = {
   populating: populating.optional(),
   /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
   cloning: z.object({ originId: id }).optional(),
-  /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
+  /**
+   * The fields of the options that `volume update` has changed. A repeated create may still name their first
+   * values.
+   */
   updated: z.array(z.string()).readonly().optional(),
   /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
   goesToTrash: z.boolean().optional(),
-  /** Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier. */
+  /**
+   * Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier.
+   */
   keepMs: z.number().nonnegative().optional(),
   /** Only in the trash. */
   deletion: deletion.optional(),
@@ -209,7 +225,9 @@ const volumeShape = {
   /** Epoch of the newest attachment. Each new attachment adds one. */
   epoch: z.int().nonnegative(),
   /**
-   * The newest attachment, kept after its release. Unlike the epoch, `number` grows even if a host attaches again with its previous account. No other host has attached the volume after number `after`, or after the time `since` (RFC 3339, by that host's clock).
+   * The newest attachment, kept after its release. Unlike the epoch, `number` grows even if a host attaches
+   * again with its previous account. No other host has attached the volume after number `after`, or after the
+   * time `since` (RFC 3339, by that host's clock).
    */
   lastUse: z
     .object({
@@ -219,12 +237,16 @@ const volumeShape = {
       since: z.string(),
     })
     .optional(),
-  /** A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is fenced. */
+  /**
+   * A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is
+   * fenced.
+   */
   needsFence: z.boolean().optional(),
   /** RFC 3339. */
   createdAt: z.string(),
   /**
-   * Why the volume's host cannot create or restore it. The host that waits for the volume reports this. Unset once the replica is ready.
+   * Why the volume's host cannot create or restore it. The host that waits for the volume reports this. Unset
+   * once the replica is ready.
    */
   failure: z.string().optional(),
 };
@@ -245,12 +267,14 @@ export const records = {
     address: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
     port: z.int().min(1).max(65_535),
     /**
-     * Bytes of the volume's free space for which its pool has no room. Another host that mounts the volume reserves them with a
-     * file, so that containers cannot write more than the pool can store (dataplane/file-systems/balloon.ts).
+     * Bytes of the volume's free space for which its pool has no room. Another host that mounts the volume
+     * reserves them with a file, so that containers cannot write more than the pool can store
+     * (dataplane/file-systems/balloon.ts).
      */
     balloonBytes: z.int().nonnegative().optional(),
     /**
-     * The container is stopped, because no other host needs it (VSM_IDLE). For display only: the target's host does not read it.
+     * The container is stopped, because no other host needs it (VSM_IDLE). For display only: the target's
+     * host does not read it.
      */
     isAsleep: z.boolean().optional(),
     /** Its container still has the volume's former name in its label. */
@@ -266,8 +290,8 @@ export const records = {
     chapUser: account,
     chapSecret: account,
     /**
-     * The target has admitted this account, and has noted that on its host. If the note is missing later, somebody has restored an
-     * earlier state of that host (volumes/using/attach.ts).
+     * The target has admitted this account, and has noted that on its host. If the note is missing later,
+     * somebody has restored an earlier state of that host (volumes/using/attach.ts).
      */
     admitted: z.boolean().optional(),
     /** The target accepts this CHAP account only from this IP address (cluster/rotation/rotation.ts). */
@@ -276,7 +300,9 @@ export const records = {
     attachedAt: z.string(),
   }),
   /**
-   * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed the volume's device. With `incompleteIn` the node also removes the volume's files, and with `isLost` its target.
+   * Tells a node that it lost a volume while it was unavailable. The record stays until the node has removed
+   * the volume's device. With `incompleteIn` the node also removes the volume's files, and with `isLost` its
+   * target.
    */
   eviction: codec('eviction', {
     volume: z.string(),
@@ -347,11 +373,14 @@ export const records = {
     unmountedPools: z.array(z.string()).optional(),
     labels: z.record(z.string(), z.string()),
     link: link.nullish(),
-    /** Facts about the node's engine. Placement conditions use the same names (cluster/scheduler/scheduler.ts). */
+    /**
+     * Facts about the node's engine. Placement conditions use the same names
+     * (cluster/scheduler/scheduler.ts).
+     */
     facts: z.record(z.string(), z.string()).optional(),
     /**
-     * Problems of volumes on this node, by volume name, and of its containers, so that commands on other hosts can show them. Valid while the node's
-     * `alive` record has the same `since`.
+     * Problems of volumes on this node, by volume name, and of its containers, so that commands on other
+     * hosts can show them. Valid while the node's `alive` record has the same `since`.
      */
     problems: z
       .object({
@@ -374,7 +403,8 @@ export const records = {
     /** Changes when the host restarts. */
     boot: z.string(),
     /**
-     * The revision of the first heartbeat since the host started. The first heartbeat itself lacks this field.
+     * The revision of the first heartbeat since the host started. The first heartbeat itself lacks this
+     * field.
      */
     first: z.int().positive().optional(),
     addresses: z.array(z.string()),
@@ -395,7 +425,8 @@ export const records = {
   notification: codec('notification', {
     kind: z.enum(notificationKinds),
     /**
-     * A secret, because anybody who knows the URL can report a success. The field's name hides it in all listings (admin/redact.ts). Missing after a restore.
+     * A secret, because anybody who knows the URL can report a success. The field's name hides it in all
+     * listings (admin/redact.ts). Missing after a restore.
      */
     secretUrl: z.url().optional(),
     isForFailuresOnly: z.boolean(),

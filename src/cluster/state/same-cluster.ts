@@ -1,14 +1,14 @@
 /**
  * Shared state that is only trusted while it belongs to the same cluster as before.
  *
- * An etcd that has lost its data, or another etcd at the same address, answers that no volume exists. Docker would then forget
- * names, labels and references, and create its own volumes under those names. So while this host knows volumes, it trusts
- * reads, listings and reported deletions only if etcd also has the record of the cluster, with the known ID. Each transaction
- * compares that record. If the check fails, the known volumes keep working, as if etcd did not answer. A host that knows no
- * volume accepts any cluster.
+ * An etcd that has lost its data, or another etcd at the same address, answers that no volume exists. Docker
+ * would then forget names, labels and references, and create its own volumes under those names. So while this
+ * host knows volumes, it trusts reads, listings and reported deletions only if etcd also has the record of
+ * the cluster, with the known ID. Each transaction compares that record. If the check fails, the known
+ * volumes keep working, as if etcd did not answer. A host that knows no volume accepts any cluster.
  *
- * If somebody has deleted only that record, this module restores it, provided that etcd still has one of the known volumes,
- * with the same creation revision.
+ * If somebody has deleted only that record, this module restores it, provided that etcd still has one of the
+ * known volumes, with the same creation revision.
  */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -73,7 +73,10 @@ export class SameClusterState implements State {
     return snapshot;
   }
 
-  /** Reads the record of the cluster in the same request. Null: the adapter cannot, or the record is not the known one. */
+  /**
+   * Reads the record of the cluster in the same request. Null: the adapter cannot, or the record is not the
+   * known one.
+   */
   async #readVerified(ctx: Ctx, selections: readonly KeySelection[]): Promise<StateSnapshot[] | null> {
     if (this.#known() === null || !this.#state.readAll) return null;
     const snapshots = await this.#state.readAll(ctx, [...selections, { key: keys.cluster }]);
@@ -91,7 +94,8 @@ export class SameClusterState implements State {
     const result = await this.#state.transact(ctx, { ...transaction, if: [same, ...transaction.if] });
     if (result.ok) return result;
     await this.#verify(ctx);
-    // If the record is unchanged, one of the caller's own comparisons failed. Otherwise, retries with the new record.
+    // If the record is unchanged, one of the caller's own comparisons failed. Otherwise, retries with the new
+    // record.
     return this.#known()?.record.value === same.value ? result : this.transact(ctx, transaction);
   }
 
@@ -114,7 +118,10 @@ export class SameClusterState implements State {
     return this.#state.close();
   }
 
-  /** @throws `conflict` with the remedy, if this host knows volumes and shared state does not belong to their cluster */
+  /**
+   * @throws `conflict` with the remedy, if this host knows volumes and shared state does not belong to their
+   * cluster
+   */
   async #verify(ctx: Ctx): Promise<void> {
     // Until this host knows a record of the cluster, there is nothing to compare.
     if (this.#known() === null) return;
@@ -139,7 +146,8 @@ export class SameClusterState implements State {
     const ctx = { log, signal: closed, requestId: 'watch' };
     while (!closed.aborted) {
       try {
-        // A snapshot counts only if the record of the cluster existed before it (checked here) and after it (in #follow).
+        // A snapshot counts only if the record of the cluster existed before it (checked here) and after it
+        // (in #follow).
         await this.#verify(ctx);
         await this.#follow(ctx, prefix, listener);
       } catch (err) {
@@ -157,8 +165,8 @@ export class SameClusterState implements State {
   /** Rejects when events of another cluster may have arrived, or when ctx.signal aborts. */
   async #follow(ctx: Ctx, prefix: string, listener: WatchListener): Promise<void> {
     const failed = Promise.withResolvers<never>();
-    // The listener gets events in order: each waits for the check of the one before. After a failed check this watch ends, and
-    // the next one begins with a new snapshot.
+    // The listener gets events in order: each waits for the check of the one before. After a failed check
+    // this watch ends, and the next one begins with a new snapshot.
     let delivered = Promise.resolve();
     const watch = this.#state.watch(prefix, (event) => {
       delivered = delivered.then(async () => {
@@ -181,14 +189,19 @@ export class SameClusterState implements State {
     }
   }
 
-  /** Returns what this host knows of its cluster. Null if it has no record of it, or none that it can read. */
+  /**
+   * Returns what this host knows of its cluster. Null if it has no record of it, or none that it can read.
+   */
   #known(): { readonly record: Entry; readonly id: string } | null {
     const record = this.#found ?? this.#options.cache()?.get(keys.cluster) ?? null;
     const id = record && idOf(record);
     return record && id !== null ? { record, id } : null;
   }
 
-  /** Writes the cluster's record back, if shared state still has one of the known volumes. Returns false if it has none. */
+  /**
+   * Writes the cluster's record back, if shared state still has one of the known volumes. Returns false if it
+   * has none.
+   */
   async #restoreRecord(ctx: Ctx, { value }: Entry, volumes: readonly Entry[]): Promise<boolean> {
     if (volumes.length === 0) return false;
     const known = new Map(volumes.map((volume) => [volume.key, volume.createRevision]));
@@ -216,7 +229,10 @@ export class SameClusterState implements State {
   }
 }
 
-/** Reads the ID from a record of any version. Null if unreadable: the record may still be that of the known cluster. */
+/**
+ * Reads the ID from a record of any version. Null if unreadable: the record may still be that of the known
+ * cluster.
+ */
 function idOf({ value }: Entry): string | null {
   try {
     const { id } = JSON.parse(value) as { id?: unknown };

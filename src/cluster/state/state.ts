@@ -3,13 +3,14 @@ import { EtcdError } from './etcd-error.js';
 import { InterruptiblePause } from '../../lib/sleep.js';
 
 /**
- * The contract of shared state: five calls, with comparisons, leases and revisions, because a store without them cannot provide
- * a safe lock. Keys are full paths (cluster/state/keys.ts has them all). Values are opaque strings (cluster/state/records.ts defines their
- * format).
+ * The contract of shared state: five calls, with comparisons, leases and revisions, because a store without
+ * them cannot provide a safe lock. Keys are full paths (cluster/state/keys.ts has them all). Values are
+ * opaque strings (cluster/state/records.ts defines their format).
  *
  * Errors, all AppError: `unavailable` (cannot be reached), `no_leader`, `no_space` (quota; reads still work),
- * `deadline_exceeded`, `canceled` (ctx.signal), `invalid_argument` (can never be carried out), `conflict` (a put under a lease
- * that is gone). A rejected login or certificate is also `unavailable`; the message has the remedy.
+ * `deadline_exceeded`, `canceled` (ctx.signal), `invalid_argument` (can never be carried out), `conflict` (a
+ * put under a lease that is gone). A rejected login or certificate is also `unavailable`; the message has the
+ * remedy.
  */
 export interface State {
   /** Linearizable read of one key. Null is a reliable answer: the key does not exist. */
@@ -17,30 +18,33 @@ export interface State {
   /** Linearizable read of all keys that start with prefix, at one revision, sorted by key. */
   range(ctx: Ctx, prefix: string): Promise<StateSnapshot>;
   /**
-   * Optional, for stores where each call is a request: like several calls of `get` and `range`, but at one revision. Returns a
-   * snapshot for each selection. Use `readTogether`, which works with all adapters.
+   * Optional, for stores where each call is a request: like several calls of `get` and `range`, but at one
+   * revision. Returns a snapshot for each selection. Use `readTogether`, which works with all adapters.
    */
   readAll?: ((ctx: Ctx, selections: readonly KeySelection[]) => Promise<StateSnapshot[]>) | undefined;
   /**
-   * Carries out all operations, or none if a comparison does not hold. Never retries blindly: if the answer is lost, the
-   * adapter reads back what the transaction would have written, and returns what really happened. So each value must be unique
-   * per write (records have a nonce), or be marked as `common`.
+   * Carries out all operations, or none if a comparison does not hold. Never retries blindly: if the answer
+   * is lost, the adapter reads back what the transaction would have written, and returns what really
+   * happened. So each value must be unique per write (records have a nonce), or be marked as `common`.
    *
-   * If it rejects with `unavailable`, `deadline_exceeded` or `canceled`, the transaction may still have been carried out: read
-   * before you decide again. Such an unknown result is more likely if the transaction leaves its own comparisons true (no
-   * comparisons, or a createRevision whose key it puts): after a lost answer, the adapter does not send such a transaction
-   * again, because a late first copy could undo a later write.
+   * If it rejects with `unavailable`, `deadline_exceeded` or `canceled`, the transaction may still have been
+   * carried out: read before you decide again. Such an unknown result is more likely if the transaction
+   * leaves its own comparisons true (no comparisons, or a createRevision whose key it puts): after a lost
+   * answer, the adapter does not send such a transaction again, because a late first copy could undo a later
+   * write.
    */
   transact(ctx: Ctx, transaction: Transaction): Promise<TransactResult>;
   /**
-   * Follows a prefix for ever, through reconnects and compactions. The listener first gets a `snapshot`, then `changes` in the
-   * order of their revisions, one event per revision. After any gap it gets a new `snapshot`, which replaces everything before.
-   * `watch` never calls the listener before it returns. The listener must not throw.
+   * Follows a prefix for ever, through reconnects and compactions. The listener first gets a `snapshot`, then
+   * `changes` in the order of their revisions, one event per revision. After any gap it gets a new
+   * `snapshot`, which replaces everything before. `watch` never calls the listener before it returns. The
+   * listener must not throw.
    */
   watch(prefix: string, listener: WatchListener): Watch;
   /**
-   * Grants a lease and keeps it alive. ttlMs is at least 2000. If a lease with this `id` exists, takes it over with its keys
-   * and its original TTL. A lease that several processes keep alive ends when the last of them stops.
+   * Grants a lease and keeps it alive. ttlMs is at least 2000. If a lease with this `id` exists, takes it
+   * over with its keys and its original TTL. A lease that several processes keep alive ends when the last of
+   * them stops.
    */
   lease(ctx: Ctx, ttlMs: number, id?: string): Promise<Lease>;
   /** Ends watches and rejects calls. Leases are no longer kept alive: they count as lost, and expire. */
@@ -65,7 +69,8 @@ export async function readTogether(
 }
 
 /**
- * Returns a sleep function that wakes early at any change below these prefixes, so that a loop need not poll. Watches until ctx.signal aborts.
+ * Returns a sleep function that wakes early at any change below these prefixes, so that a loop need not poll.
+ * Watches until ctx.signal aborts.
  */
 export function pauseUntilChange(
   { signal }: Ctx,
@@ -99,7 +104,10 @@ export interface StateSnapshot {
   readonly revision: number;
 }
 
-/** `noPutAfter`: nothing below the prefix was put after that revision. This comparison does not notice deletions. */
+/**
+ * `noPutAfter`: nothing below the prefix was put after that revision. This comparison does not notice
+ * deletions.
+ */
 export type Comparison =
   | { readonly key: string; readonly absent: true }
   | { readonly key: string; readonly createRevision: number }
@@ -173,8 +181,9 @@ export interface Lease {
   /** Decimal, 1 to 2^63 - 1. */
   readonly id: string;
   /**
-   * Aborts when the lease may be gone: at the latest one TTL after the last acknowledged keepalive was sent, by the monotonic
-   * clock of this process. So it always aborts before the server gives the keys to somebody else.
+   * Aborts when the lease may be gone: at the latest one TTL after the last acknowledged keepalive was sent,
+   * by the monotonic clock of this process. So it always aborts before the server gives the keys to somebody
+   * else.
    */
   readonly lost: AbortSignal;
   /** Milliseconds since the last acknowledged keepalive was sent, or since the grant. */
@@ -184,7 +193,8 @@ export interface Lease {
 }
 
 /**
- * The etcd user has no permission for a key. Unlike after other `unavailable` errors, other keys may still work.
+ * The etcd user has no permission for a key. Unlike after other `unavailable` errors, other keys may still
+ * work.
  */
 export class AccessDeniedError extends EtcdError {
   constructor(message: string, options?: { cause?: unknown }) {

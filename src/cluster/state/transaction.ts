@@ -9,7 +9,10 @@ export function operationKey(operation: Operation): string {
   return 'delete' in operation ? operation.delete : operation.put;
 }
 
-/** A comparison that holds until somebody changes the key. `entry` is what was read; null if the key did not exist. */
+/**
+ * A comparison that holds until somebody changes the key. `entry` is what was read; null if the key did not
+ * exist.
+ */
 export function unchanged(key: string, entry: Pick<Entry, 'modRevision'> | null): Comparison {
   return entry === null ? { key, absent: true } : { key, modRevision: entry.modRevision };
 }
@@ -30,8 +33,8 @@ export function holds(comparison: Comparison, entries: ReadonlyMap<string, Entry
 }
 
 /**
- * True if the transaction makes one of its own comparisons false, so that a second copy fails after the first has succeeded.
- * Also true for a transaction without operations.
+ * True if the transaction makes one of its own comparisons false, so that a second copy fails after the first
+ * has succeeded. Also true for a transaction without operations.
  */
 export function mayBeSentTwice({ if: comparisons, then: operations }: Transaction): boolean {
   if (operations.length === 0) return true;
@@ -52,7 +55,8 @@ export function mayBeSentTwice({ if: comparisons, then: operations }: Transactio
 
 /**
  * Checks a transaction before it is sent, so that all adapters reject the same ones.
- * @throws AppError `invalid_argument` if etcd would reject the transaction, `conflict` if a lease may have expired.
+ * @throws AppError `invalid_argument` if etcd would reject the transaction, `conflict` if a lease may have
+ * expired.
  */
 export function checkTransaction({ if: comparisons, then: operations }: Transaction): void {
   if (operations.length > maxOperations || comparisons.length > maxOperations) {

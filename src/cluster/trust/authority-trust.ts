@@ -1,4 +1,7 @@
-/** Trust in a cluster with the plugin's own etcd: a host is whoever has a certificate for hosts from the cluster's authority. */
+/**
+ * Trust in a cluster with the plugin's own etcd: a host is whoever has a certificate for hosts from the
+ * cluster's authority.
+ */
 import type { ConnectionOptions, SecureContextOptions, TLSSocket } from 'node:tls';
 import type { LinkHost } from '../link/link.js';
 import { HOST_PASS, withPass } from '../link/pass.js';
@@ -21,7 +24,8 @@ export class AuthorityTrust implements Trust {
   readonly #deps: AuthorityTrustDeps;
   readonly #serverTls = new WeakMap<Certificates, SecureContextOptions>();
   /**
-   * The certificates with which each caller was last verified. Verifying the signature at each call would cost too much.
+   * The certificates with which each caller was last verified. Verifying the signature at each call would
+   * cost too much.
    */
   readonly #verified = new WeakMap<TLSSocket, Certificates>();
 
@@ -60,7 +64,8 @@ export class AuthorityTrust implements Trust {
   }
 
   /**
-   * Accepts the claimed node ID without proof: each host has the key of the authority, so it could issue a certificate for any node ID anyway.
+   * Accepts the claimed node ID without proof: each host has the key of the authority, so it could issue a
+   * certificate for any node ID anyway.
    */
   identify(socket: TLSSocket, claimed: string): string | null {
     const certificates = this.#deps.certificates();

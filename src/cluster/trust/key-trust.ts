@@ -1,7 +1,8 @@
 /**
- * Trust among hosts that share the user's etcd, where there is no certificate authority of ours. Each process of the plugin creates a
- * key, keeps it in memory, and publishes the certificate in the record of its node. A host is whoever has the key for a certificate in
- * such a record. So write access to that etcd is enough to become a host, but read access is not (docs/security.md).
+ * Trust among hosts that share the user's etcd, where there is no certificate authority of ours. Each process
+ * of the plugin creates a key, keeps it in memory, and publishes the certificate in the record of its node. A
+ * host is whoever has the key for a certificate in such a record. So write access to that etcd is enough to
+ * become a host, but read access is not (docs/security.md).
  */
 import { createPrivateKey, diffieHellman, hash, type KeyObject, X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, SecureContextOptions, TLSSocket } from 'node:tls';
@@ -31,7 +32,10 @@ export interface KeyTrustDeps {
 interface Credentials {
   readonly certificate: string;
   readonly fingerprint: string;
-  /** The secret of this host and the other one. Only they can compute it, each from its own key and the other's certificate (ECDH). */
+  /**
+   * The secret of this host and the other one. Only they can compute it, each from its own key and the
+   * other's certificate (ECDH).
+   */
   readonly secret: string;
 }
 
@@ -53,7 +57,8 @@ export class KeyTrust implements Trust {
   readonly #fingerprint: string;
   readonly #serverTls: SecureContextOptions;
   /**
-   * The hosts by node ID. They are decoded when the link needs them, not each time that a host reports its free space.
+   * The hosts by node ID. They are decoded when the link needs them, not each time that a host reports its
+   * free space.
    */
   #known: ReadonlyMap<string, KnownHost> = new Map();
   #isStale = true;

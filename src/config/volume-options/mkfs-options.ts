@@ -1,18 +1,18 @@
 /**
  * The `mkfs` option: which arguments users may pass to mkfs.ext4 and mkfs.xfs.
  *
- * Any user who may create volumes controls this string, and it becomes arguments of a root process. So only listed flags and
- * values are allowed.
+ * Any user who may create volumes controls this string, and it becomes arguments of a root process. So only
+ * listed flags and values are allowed.
  *
  * INVARIANTS
  * - No shell sees the string: it is split at blanks, without quoting.
- * - Accepted arguments contain no path, no device, and no size or offset of the file system. None forces the format, skips
- *   writing, or uses another device (-F -f -n -r -J device= -l logdev= -E offset= -U ...).
+ * - Accepted arguments contain no path, no device, and no size or offset of the file system. None forces the
+ *   format, skips writing, or uses another device (-F -f -n -r -J device= -l logdev= -E offset= -U ...).
  * - Each flag appears at most once.
  *
- * Flags that the driver sets itself (ext4 -E and -q, xfs -K) are rejected, because they would override the driver's
- * values. For example, the driver disables the discard during mkfs, because discarding a large volume takes longer than Docker
- * waits.
+ * Flags that the driver sets itself (ext4 -E and -q, xfs -K) are rejected, because they would override the
+ * driver's values. For example, the driver disables the discard during mkfs, because discarding a large
+ * volume takes longer than Docker waits.
  *
  * Combinations that only the tool rejects are accepted here: the first mount fails with the tool's message.
  */
@@ -123,8 +123,8 @@ export const sectorSizes = [512, 4096] as const;
 export type SectorBytes = (typeof sectorSizes)[number];
 
 /**
- * Returns the sector size for a new volume: 4096, unless the options of mkfs may choose smaller blocks or sectors. With 512, Linux
- * drops direct I/O for a backing file that shares blocks with a snapshot.
+ * Returns the sector size for a new volume: 4096, unless the options of mkfs may choose smaller blocks or
+ * sectors. With 512, Linux drops direct I/O for a backing file that shares blocks with a snapshot.
  */
 export function sectorBytesFor(fs: FileSystem, options: readonly string[]): SectorBytes {
   const valueOf = (flag: string) => options.find((_option, index) => options[index - 1] === flag);

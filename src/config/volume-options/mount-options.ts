@@ -8,7 +8,8 @@ import type { FileSystem } from '../values.js';
  * - options that name a device or a path (journal_path, logdev)
  * - options that skip recovery or checks (norecovery, nouuid)
  * - errors=panic, which stops the host
- * - `ro`, because the driver must create the volume's root directory. For read-only containers Docker has `-v NAME:/path:ro`.
+ * - `ro`, because the driver must create the volume's root directory. For read-only containers Docker has `-v
+ *   NAME:/path:ro`.
  */
 type Rules = ReadonlyMap<string, readonly (ValueRule | null)[]>; // null: without a value
 

@@ -1,9 +1,11 @@
 /**
- * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. The size and a few others can change later.
+ * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. The size and a few
+ * others can change later.
  *
- * To add an option, add an entry to `volumeOptions`. That entry defines the validation of the value, the field of the volume's record
- * (cluster/state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
- * docs/volumes.md. The functions get the options of services as a parameter. Their values are further fields of the same objects.
+ * To add an option, add an entry to `volumeOptions`. That entry defines the validation of the value, the
+ * field of the volume's record (cluster/state/records.ts), the comparison when the volume is created again,
+ * `docker volume inspect`, `-o help` and the table in docs/volumes.md. The functions get the options of
+ * services as a parameter. Their values are further fields of the same objects.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
@@ -171,8 +173,8 @@ export type VolumeOptions = {
 export type OptionDefaults = Pick<VolumeOptions, 'sizeBytes' | 'fs' | 'pool'>;
 
 /**
- * The options of the volume's root directory. Docker replaces them when it copies an image's directory into the empty volume. The
- * plugin then sets those again that the user gave (volumes/using/kept-owners.ts).
+ * The options of the volume's root directory. Docker replaces them when it copies an image's directory into
+ * the empty volume. The plugin then sets those again that the user gave (volumes/using/kept-owners.ts).
  */
 export const directoryOptions = ['uid', 'gid', 'mode'] as const;
 
@@ -280,7 +282,10 @@ function readText<T>(option: VolumeOption<T>, text: string, fs: FileSystem): unk
   }
 }
 
-/** Rejects a size that is too small for the file system. `text` is undefined for the default size, which can be too small as well. */
+/**
+ * Rejects a size that is too small for the file system. `text` is undefined for the default size, which can
+ * be too small as well.
+ */
 function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = formatSize(sizeBytes)): void {
   const least = sizeLimits.minBytes[fs];
   if (sizeBytes >= least) return;
@@ -295,7 +300,8 @@ function rejectIfAboveAutogrow({ sizeBytes, autogrowBytes }: VolumeOptions, text
 
 /**
  * Turns the strings of `-o key=value` into a spec.
- * @throws AppError `invalid_argument` with the option, its value and the allowed values; for `help`, with the table of options
+ * @throws AppError `invalid_argument` with the option, its value and the allowed values; for `help`, with the
+ * table of options
  */
 export function parseOptions(
   options: Readonly<Record<string, string>>,
@@ -396,8 +402,8 @@ export function describeCloneDifference(
 }
 
 /**
- * Describes the first different option, e.g. `fs is ext4, requested xfs`. Undefined: the options are equal. Ignores `given`: an
- * explicit value can equal the default.
+ * Describes the first different option, e.g. `fs is ext4, requested xfs`. Undefined: the options are equal.
+ * Ignores `given`: an explicit value can equal the default.
  * @param ignored fields that may differ
  */
 export function describeDifference(
@@ -431,7 +437,10 @@ export function formattedOptionNames(ofServices: ServiceOptions): string[] {
   return entriesOf(ofServices).flatMap(([field, { name }]) => (field === 'from' ? [] : name));
 }
 
-/** Returns the texts of `-o` that create an equal volume. Leaves out what is the default on every host, and the origin of a clone. */
+/**
+ * Returns the texts of `-o` that create an equal volume. Leaves out what is the default on every host, and
+ * the origin of a clone.
+ */
 export function formatOptions(spec: VolumeSpec, ofServices: ServiceOptions): Record<string, string> {
   // A resize by hand can pass the limit of `autogrow`, which a new volume would reject.
   const autogrowBytes = spec.autogrowBytes < spec.sizeBytes ? 0 : spec.autogrowBytes;

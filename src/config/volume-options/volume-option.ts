@@ -6,11 +6,13 @@ import type { Description } from './other-options.js';
 /** The entry's key is the name of the field in the volume's record. */
 export interface VolumeOption<T> extends Description {
   /**
-   * The schema of the value, for user input and for records. Keep it strict: values end up in paths, and in arguments of programs that run as root.
+   * The schema of the value, for user input and for records. Keep it strict: values end up in paths, and in
+   * arguments of programs that run as root.
    */
   readonly record: z.ZodType<T>;
   /**
-   * The default. It also applies to volumes that are older than the option. Null: a setting of the plugin gives the default (OptionDefaults).
+   * The default. It also applies to volumes that are older than the option. Null: a setting of the plugin
+   * gives the default (OptionDefaults).
    */
   readonly fallback: NoInfer<T> | null;
   /** Converts the user's text to a value; null if it has another form. Missing: the value is the text. */
@@ -22,8 +24,8 @@ export interface VolumeOption<T> extends Description {
   /** `docker openebs volume update` can change it. */
   readonly isChangeable?: boolean;
   /**
-   * What a clone gets. `same`: the value of its origin, because the data depends on it. `default`: that value, unless the user gives
-   * another one. Missing: nothing from its origin.
+   * What a clone gets. `same`: the value of its origin, because the data depends on it. `default`: that
+   * value, unless the user gives another one. Missing: nothing from its origin.
    */
   readonly inClone?: 'same' | 'default';
 }

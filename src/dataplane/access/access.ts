@@ -1,6 +1,6 @@
 /**
- * Turns the data of a volume, wherever it is stored, into a block device of this host. The file system starts at offset 0 of
- * the device, so each implementation can attach volumes that another one has written.
+ * Turns the data of a volume, wherever it is stored, into a block device of this host. The file system starts
+ * at offset 0 of the device, so each implementation can attach volumes that another one has written.
  */
 import type { Ctx } from '../../context.js';
 import { constants } from 'node:fs';
@@ -13,8 +13,8 @@ import type { Admission } from '../vsm/targets.js';
 import { readAttribute } from '../sysfs.js';
 
 /**
- * A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one. A `shared` device reaches
- * a shared pool, without a target (shared-access.ts).
+ * A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one.
+ * A `shared` device reaches a shared pool, without a target (shared-access.ts).
  */
 export type AccessKind = 'direct' | 'iscsi' | 'shared';
 
@@ -51,7 +51,10 @@ export interface Device {
   readonly path: string | null;
   /** Identifies the backing file that a direct device uses (pools/file/identity.ts), if known. */
   readonly file?: string | undefined;
-  /** Epoch of the attachment that the device belongs to; null if there is no device, or if the epoch is unknown. */
+  /**
+   * Epoch of the attachment that the device belongs to; null if there is no device, or if the epoch is
+   * unknown.
+   */
   readonly epoch: number | null;
   /** True if the device is ready and `attach` would keep it for this spec. */
   isFor(spec: DeviceSpec): boolean;
@@ -59,11 +62,15 @@ export interface Device {
 
 /** How `detach` treats a device that is still in use. */
 export interface DetachOptions {
-  /** How long to wait while a stopping container still has the device mounted, in milliseconds; 10 s by default. */
+  /**
+   * How long to wait while a stopping container still has the device mounted, in milliseconds; 10 s by
+   * default.
+   */
   readonly timeoutMs?: number;
   /**
-   * Removes the device at once, even if it is mounted: its users get I/O errors. The kernel cannot remove a direct device
-   * that is mounted. That one stays as `failed`, with the lock of its file, until the next `detach` or `attach` finds it unused.
+   * Removes the device at once, even if it is mounted: its users get I/O errors. The kernel cannot remove a
+   * direct device that is mounted. That one stays as `failed`, with the lock of its file, until the next
+   * `detach` or `attach` finds it unused.
    */
   readonly force?: boolean;
 }
@@ -86,26 +93,30 @@ export interface Access {
    */
   attach(ctx: Ctx, spec: DeviceSpec): Promise<string>;
   /**
-   * Cuts every device of an earlier epoch than `spec.account.epoch` off from the data, for good, also one whose host does not answer.
-   * Never touches a device of that epoch or a later one. Idempotent. Only a shared pool has this: elsewhere the target does it.
-   * It may leave the device of `spec` attached.
+   * Cuts every device of an earlier epoch than `spec.account.epoch` off from the data, for good, also one
+   * whose host does not answer. Never touches a device of that epoch or a later one. Idempotent. Only a
+   * shared pool has this: elsewhere the target does it. It may leave the device of `spec` attached.
    */
   readonly fence?: (ctx: Ctx, spec: DeviceSpec) => Promise<void>;
   /** Returns the state of the volume's device on this host. */
   observe(ctx: Ctx, volumeId: string): Promise<Device>;
   /**
-   * Extends the device to at least `sizeBytes` after its data has grown, also while it is mounted. Idempotent.
+   * Extends the device to at least `sizeBytes` after its data has grown, also while it is mounted.
+   * Idempotent.
    * @throws `unavailable` if there is no device, or if it cannot reach that much data yet
    */
   grow(ctx: Ctx, spec: DeviceSpec): Promise<void>;
   /**
    * Removes the device. Idempotent.
-   * @throws `in_use` while the device is mounted in any mount namespace of the host, for example by a container: the container
-   * would get I/O errors. With `force`: `unavailable` if the Docker engine does not answer. Even then the device is removed,
-   * but its initiator's container remains.
+   * @throws `in_use` while the device is mounted in any mount namespace of the host, for example by a
+   * container: the container would get I/O errors. With `force`: `unavailable` if the Docker engine does not
+   * answer. Even then the device is removed, but its initiator's container remains.
    */
   detach(ctx: Ctx, volumeId: string, options?: DetachOptions): Promise<void>;
-  /** Returns the IDs of the volumes that have a device on this host, in any state. A quick list may include devices that have just gone. */
+  /**
+   * Returns the IDs of the volumes that have a device on this host, in any state. A quick list may include
+   * devices that have just gone.
+   */
   list(isQuick?: boolean): Promise<string[]>;
   /**
    * True if somebody has removed the initiator's container, so a silent device never comes back.
@@ -128,7 +139,8 @@ export function createCombinedAccess(adapters: Readonly<Record<'direct' | 'iscsi
     async detach(ctx, volumeId, options) {
       const { state } = await direct.observe(ctx, volumeId);
       await direct.detach(ctx, volumeId, options);
-      // With a direct device, this skips the initiator: its removal needs the Docker engine, which may be unavailable.
+      // With a direct device, this skips the initiator: its removal needs the Docker engine, which may be
+      // unavailable.
       if (state === 'absent') await iscsi.detach(ctx, volumeId, options);
     },
     list: async (isQuick) => [...new Set([...(await direct.list(isQuick)), ...(await iscsi.list())])],
@@ -140,8 +152,8 @@ export function createCombinedAccess(adapters: Readonly<Record<'direct' | 'iscsi
 const GONE = new Set(['ENOENT', 'ENXIO', 'ENODEV', 'ENOMEDIUM']);
 
 /**
- * Returns true if the device is mounted in any mount namespace of the host, or if a program has opened it exclusively. In both cases
- * the kernel refuses an exclusive open.
+ * Returns true if the device is mounted in any mount namespace of the host, or if a program has opened it
+ * exclusively. In both cases the kernel refuses an exclusive open.
  * @throws `unavailable` if the check fails: the device must not be detached then
  */
 export async function isDeviceInUse(device: string): Promise<boolean> {
@@ -158,9 +170,9 @@ export async function isDeviceInUse(device: string): Promise<boolean> {
 }
 
 /**
- * Returns the sequence number (diskseq) of a device, which distinguishes it from an earlier one with the same name: the kernel reuses names
- * at once. It is empty before Linux 5.15, and if there is no such device. Some kernels before 6.5 never change it, so an equal number
- * proves nothing.
+ * Returns the sequence number (diskseq) of a device, which distinguishes it from an earlier one with the same
+ * name: the kernel reuses names at once. It is empty before Linux 5.15, and if there is no such device. Some
+ * kernels before 6.5 never change it, so an equal number proves nothing.
  */
 export function sequenceOf(device: string): string {
   try {
@@ -193,7 +205,10 @@ export async function growDevice(
 /** The type of `isDeviceInUse`, which tests replace. */
 export type IsDeviceInUse = (device: string) => Promise<boolean>;
 
-/** On a busy host, the kernel frees a container's mount namespace seconds after Docker reports the container as stopped. */
+/**
+ * On a busy host, the kernel frees a container's mount namespace seconds after Docker reports the container
+ * as stopped.
+ */
 const UNUSED_TIMEOUT_MS = 10_000;
 const POLL_MS = 20;
 

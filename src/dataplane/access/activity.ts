@@ -9,7 +9,10 @@ export interface DeviceActivity {
   readonly waiting: number;
 }
 
-/** What a device has read and written. The counters do not begin at 0, so only their differences have a meaning. */
+/**
+ * What a device has read and written. The counters do not begin at 0, so only their differences have a
+ * meaning.
+ */
 export interface DeviceCounters {
   readonly reads: number;
   readonly writes: number;
@@ -20,7 +23,10 @@ export interface DeviceCounters {
 /** The kernel counts in this unit, whatever the sectors of the device are. */
 const SECTOR_BYTES = 512;
 
-/** Returns the activity of all devices, by their name in /dev. It uses fields 1, 5, 9, 12 and 16 of the kernel's admin-guide/iostats.rst. */
+/**
+ * Returns the activity of all devices, by their name in /dev. It uses fields 1, 5, 9, 12 and 16 of the
+ * kernel's admin-guide/iostats.rst.
+ */
 export async function readActivities(): Promise<ReadonlyMap<string, DeviceActivity>> {
   return new Map(
     Array.from(await readStatistics(), ([name, fields]) => {
@@ -30,7 +36,10 @@ export async function readActivities(): Promise<ReadonlyMap<string, DeviceActivi
   );
 }
 
-/** Returns the counters of the device with this name in /dev, from fields 1, 3, 5 and 7; null if there is no such device. */
+/**
+ * Returns the counters of the device with this name in /dev, from fields 1, 3, 5 and 7; null if there is no
+ * such device.
+ */
 export async function readCounters(name: string): Promise<DeviceCounters | null> {
   const fields = (await readStatistics()).get(name);
   if (!fields) return null;

@@ -1,8 +1,9 @@
 /**
  * Attaches a volume on the host that stores it, without a target: with a loop device on the volume's file.
  *
- * INVARIANT: the device holds the exclusive lock of the file (plugin/roles/mounter.c), so no target serves the file at the same
- * time. The kernel removes the device only after its last user has closed it, even if the plugin was killed or removed.
+ * INVARIANT: the device holds the exclusive lock of the file (plugin/roles/mounter.c), so no target serves
+ * the file at the same time. The kernel removes the device only after its last user has closed it, even if
+ * the plugin was killed or removed.
  */
 import { type FileHandle, readdir } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
@@ -34,8 +35,8 @@ export interface DirectAccessOptions {
 
 const BLOCK_DEVICES = '/sys/block';
 /**
- * Finds the volume in the path of a device's file, without a request to a disk that may hang. Matches only the end of the path: its
- * start differs if an earlier process of the plugin attached the device.
+ * Finds the volume in the path of a device's file, without a request to a disk that may hang. Matches only
+ * the end of the path: its start differs if an earlier process of the plugin attached the device.
  */
 const BACKING = /\/([a-z0-9-]+)\/([a-z0-9-]+\.img)( \(deleted\))?$/;
 /** Error codes for the attributes of a device that has no file, or does not exist. */
@@ -46,7 +47,10 @@ const GONE_MS = 5000;
 const POLL_MS = 5;
 
 export function createDirectAccess(options: DirectAccessOptions): Access {
-  /** The open devices by volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
+  /**
+   * The open devices by volume ID. Without an open handle, the kernel would remove a device that is not
+   * mounted yet.
+   */
   const handles = new Map<string, FileHandle>();
   const devices = new KnownDevices(options);
   async function remove(ctx: Ctx, volumeId: string, timeoutMs?: number): Promise<void> {
@@ -114,8 +118,8 @@ interface KnownDevice {
   /** Identifies the file that the device uses (pools/file/identity.ts); undefined if unknown. */
   readonly file: string | undefined;
   /**
-   * Undefined until `find` has searched for the pool. `find` ignores volumes without a pool on this host: if several hosts run in containers
-   * on one machine, each sees the loop devices of all.
+   * Undefined until `find` has searched for the pool. `find` ignores volumes without a pool on this host: if
+   * several hosts run in containers on one machine, each sees the loop devices of all.
    */
   pool: string | undefined;
   /** The result of the last `find`. */
@@ -257,8 +261,9 @@ function explainFailure(reason: unknown, volume: string, hostFile: string): AppE
 
 interface LoopState {
   /**
-   * The path of the device's file. Empty for a free device, and for devices of other programs, even if somebody has attached a volume's
-   * file to read it: only devices of the plugin have a size limit (mounter.c).
+   * The path of the device's file. Empty for a free device, and for devices of other programs, even if
+   * somebody has attached a volume's file to read it: only devices of the plugin have a size limit
+   * (mounter.c).
    */
   readonly backing: string;
   readonly isCutOff: boolean;

@@ -1,6 +1,7 @@
 /**
- * Attaches a volume through an initiator. That container runs qemu-storage-daemon, which exports the data as a file over FUSE, with a loop
- * device on that file. So the host needs no driver for the protocol in its kernel, and no extra package.
+ * Attaches a volume through an initiator. That container runs qemu-storage-daemon, which exports the data as
+ * a file over FUSE, with a loop device on that file. So the host needs no driver for the protocol in its
+ * kernel, and no extra package.
  */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -38,7 +39,9 @@ export interface InitiatorOptions {
   readonly roles: RoleContainers;
   readonly mounter: Pick<Mounter, 'growInitiator'>;
   readonly cluster: string;
-  /** How long an initiator keeps running after SIGTERM while it is in use (DRAIN_TIMEOUT), in whole seconds. */
+  /**
+   * How long an initiator keeps running after SIGTERM while it is in use (DRAIN_TIMEOUT), in whole seconds.
+   */
   readonly drainSeconds: number;
   /** True if the device is mounted anywhere on the host. */
   readonly isInUse?: IsDeviceInUse;
@@ -71,7 +74,10 @@ export interface InitiatorProtocol {
 export function createInitiatorAccess(options: InitiatorOptions, protocol: InitiatorProtocol): Access {
   const { drainSeconds, isBusy, isInUse, roles } = options;
 
-  /** Removes the initiator. Only `force` removes a mounted device, whose containers get I/O errors and lose their last writes. */
+  /**
+   * Removes the initiator. Only `force` removes a mounted device, whose containers get I/O errors and lose
+   * their last writes.
+   */
   async function remove(ctx: Ctx, volumeId: string, { timeoutMs, force = false }: DetachOptions = {}) {
     const name = initiatorName(volumeId);
     // An initiator that does not answer cannot prevent a forced removal.
@@ -82,8 +88,8 @@ export function createInitiatorAccess(options: InitiatorOptions, protocol: Initi
       );
       if (isBusy?.(status.device) === true) throw busyError(status.device);
     }
-    // This is read first, because the initiator may delete the marker file that names its device. An unreadable marker must not keep the device:
-    // another host may use the volume now.
+    // This is read first, because the initiator may delete the marker file that names its device. An
+    // unreadable marker must not keep the device: another host may use the volume now.
     const marker = await roles.readRoleFile(name, 'device').catch(() => null);
     const cleanUp = async () => {
       if (marker !== null) await detachDead(ctx, volumeId, marker);
@@ -118,7 +124,10 @@ export function createInitiatorAccess(options: InitiatorOptions, protocol: Initi
   };
 }
 
-/** The engine cannot start an initiator on a host that lacks one of its devices. Only the text of the engine's error says so. */
+/**
+ * The engine cannot start an initiator on a host that lacks one of its devices. Only the text of the engine's
+ * error says so.
+ */
 function explainMissingDevice(reason: unknown): AppError {
   const failure = AppError.from(reason);
   const isFromEngine = statusOf(failure.cause) !== undefined;
@@ -150,7 +159,10 @@ async function grow(ctx: Ctx, { mounter, roles }: InitiatorOptions, spec: Device
   });
 }
 
-/** Throws an error with the remedy if no container uses the device any more, but its file system is still being unmounted. */
+/**
+ * Throws an error with the remedy if no container uses the device any more, but its file system is still
+ * being unmounted.
+ */
 async function explainUnfinished(
   ctx: Ctx,
   { roles, protocol }: { readonly roles: RoleContainers; readonly protocol: InitiatorProtocol },
@@ -180,8 +192,8 @@ function deviceOf(protocol: InitiatorProtocol, observed: RoleObservation): Devic
 }
 
 /**
- * Compares only the values that define the session. A device that is mounted cannot be recreated. So the image and all
- * other settings, such as the drain time, may be outdated: the next attach applies them.
+ * Compares only the values that define the session. A device that is mounted cannot be recreated. So the
+ * image and all other settings, such as the drain time, may be outdated: the next attach applies them.
  */
 function isSameSession(
   protocol: InitiatorProtocol,
@@ -192,8 +204,8 @@ function isSameSession(
 }
 
 /**
- * Detaches the loop device that a killed initiator left behind, bound to an export that does not exist any more. Does nothing
- * if the device in the marker has been reused since.
+ * Detaches the loop device that a killed initiator left behind, bound to an export that does not exist any
+ * more. Does nothing if the device in the marker has been reused since.
  */
 async function detachDead(ctx: Ctx, volumeId: string, marker: string): Promise<void> {
   const [device = '', ...identity] = marker.trim().split(' ');
@@ -208,8 +220,8 @@ async function detachDead(ctx: Ctx, volumeId: string, marker: string): Promise<v
 }
 
 /**
- * For a marker "wanted BOOT-ID", which an initiator leaves behind if it is killed while it attaches the device. True if the host
- * has not rebooted since, and the device is bound to this volume's export.
+ * For a marker "wanted BOOT-ID", which an initiator leaves behind if it is killed while it attaches the
+ * device. True if the host has not rebooted since, and the device is bound to this volume's export.
  */
 async function isOnExport(device: string, volumeId: string, boot: string | undefined): Promise<boolean> {
   const backing = await read(path.join('/sys/block', path.basename(device), 'loop/backing_file'));
@@ -217,9 +229,10 @@ async function isOnExport(device: string, volumeId: string, boot: string | undef
 }
 
 /**
- * True if the loop device is still the one in the marker. The kernel reuses device names and numbers at once, but since Linux
- * 5.15 it gives each use of a device its own number (`sequenceOf`). This also compares the device number of the backing
- * file's file system, and accepts an empty number, because the kernel cannot read the number from a dead export.
+ * True if the loop device is still the one in the marker. The kernel reuses device names and numbers at once,
+ * but since Linux 5.15 it gives each use of a device its own number (`sequenceOf`). This also compares the
+ * device number of the backing file's file system, and accepts an empty number, because the kernel cannot
+ * read the number from a dead export.
  */
 async function isUnchanged(
   ctx: Ctx,

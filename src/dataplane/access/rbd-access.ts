@@ -1,6 +1,7 @@
 /**
- * Attaches a volume in a Ceph pool, on any host. Its initiator cuts off the previous user of the RBD image, and takes the exclusive lock,
- * before it has a device (plugin/roles/lock.c). So there is only one writer even if the Docker engine starts an initiator without the plugin.
+ * Attaches a volume in a Ceph pool, on any host. Its initiator cuts off the previous user of the RBD image,
+ * and takes the exclusive lock, before it has a device (plugin/roles/lock.c). So there is only one writer
+ * even if the Docker engine starts an initiator without the plugin.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -54,8 +55,8 @@ export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
 }
 
 /**
- * Tells the initiator of a volume, if one runs, where the monitors are now. It uses them if it has lost the ones that it knows
- * (plugin/roles/reopen.c). A new initiator gets them in its spec.
+ * Tells the initiator of a volume, if one runs, where the monitors are now. It uses them if it has lost the
+ * ones that it knows (plugin/roles/reopen.c). A new initiator gets them in its spec.
  * @throws like `askRole`
  */
 export async function sendMonitors(
@@ -67,7 +68,10 @@ export async function sendMonitors(
   await askRole(ctx, paths.view(paths.container(initiatorName(volumeId))), `monitors ${monitors.join(',')}`);
 }
 
-/** Initiators have the same names for both protocols. The iSCSI access reports and removes one whose spec is unreadable. */
+/**
+ * Initiators have the same names for both protocols. The iSCSI access reports and removes one whose spec is
+ * unreadable.
+ */
 async function isRbdInitiator(roles: RoleContainers, volumeId: string): Promise<boolean> {
   const spec = await roles.readRoleFile(initiatorName(volumeId), 'spec').catch(() => null);
   return spec?.includes('\nrbdimage ') === true;

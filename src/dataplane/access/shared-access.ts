@@ -14,7 +14,8 @@ export function addSharedAccess(
   access: Required<Access>,
 ): Access {
   const of = ({ pool }: DeviceSpec) => (kind.has(pool) ? access : others);
-  // An existing device stays with the adapter that has made it, even if the volume has moved to another pool since.
+  // An existing device stays with the adapter that has made it, even if the volume has moved to another pool
+  // since.
   const ofDevice = async (ctx: Ctx, volumeId: string) =>
     (await access.observe(ctx, volumeId)).state === 'absent' ? others : access;
   return {

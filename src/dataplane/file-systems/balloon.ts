@@ -1,7 +1,7 @@
 /**
- * A balloon is a file that takes free space away from the users of a volume's file system: it reserves blocks without writing
- * data, so it needs almost no space in the pool. It is beside `data`, where containers do not see it.
- * volumes/space/balloons.ts decides its size.
+ * A balloon is a file that takes free space away from the users of a volume's file system: it reserves blocks
+ * without writing data, so it needs almost no space in the pool. It is beside `data`, where containers do not
+ * see it. volumes/space/balloons.ts decides its size.
  */
 import { constants } from 'node:fs';
 import { type FileHandle, lstat, open, readFile, rename, statfs } from 'node:fs/promises';
@@ -11,7 +11,10 @@ import { mustRun } from '../command.js';
 import type { MountEntry } from '../../lib/mount-info.js';
 import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
 
-/** The space of a mounted file system, in bytes. `free`, `balloon` and `used` add up to the size of its device, or less. */
+/**
+ * The space of a mounted file system, in bytes. `free`, `balloon` and `used` add up to the size of its
+ * device, or less.
+ */
 export interface FileSystemSpace {
   /** How much its users can still write. */
   readonly free: number;
@@ -42,8 +45,8 @@ const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | const
 
 /**
  * Creates the empty balloon.
- * Call it at each mount, because a full file system may have no inode left for the file later. Returns true if the balloon takes
- * space.
+ * Call it at each mount, because a full file system may have no inode left for the file later. Returns true
+ * if the balloon takes space.
  */
 export async function makeBalloon(mountpoint: string): Promise<boolean> {
   const handle = await openBalloon(mountpoint);
@@ -63,8 +66,8 @@ async function openBalloon(mountpoint: string): Promise<FileHandle> {
 }
 
 /**
- * How much data a volume with a balloon may keep in memory before its writers have to wait for the disk. Without the lower limit, some
- * kernels let the writers of an idle device wait for no reason.
+ * How much data a volume with a balloon may keep in memory before its writers have to wait for the disk.
+ * Without the lower limit, some kernels let the writers of an idle device wait for no reason.
  */
 const UNWRITTEN = { max_bytes: 64 * 2 ** 20, min_bytes: 16 * 2 ** 20, strict_limit: 1 };
 /** Writers wait for the disk after each few pages. */
@@ -74,8 +77,9 @@ const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 /**
  * Limits how much unwritten data of a volume may be in memory, or lifts that limit.
  *
- * Call it after each mount, and when a volume gets its balloon or loses it. A balloon cannot take the space of data that is still in
- * memory, and it waits for that data. So without a limit, another program could fill the disk first. Linux before 6.2 has no such limit.
+ * Call it after each mount, and when a volume gets its balloon or loses it. A balloon cannot take the space
+ * of data that is still in memory, and it waits for that data. So without a limit, another program could fill
+ * the disk first. Linux before 6.2 has no such limit.
  * @param isSlow the limit is so low that it slows the writers down
  */
 export async function limitUnwritten(
@@ -96,8 +100,8 @@ export async function limitUnwritten(
 }
 
 /**
- * Sets the size of the balloon. One program does all of it, and is killed when ctx.signal aborts. So a resize that was given up
- * cannot undo a later one.
+ * Sets the size of the balloon. One program does all of it, and is killed when ctx.signal aborts. So a resize
+ * that was given up cannot undo a later one.
  * @throws `internal` if the file system does not have that much space: the balloon then has all that was free
  */
 export async function resizeBalloon(ctx: Ctx, mountpoint: string, bytes: number): Promise<void> {

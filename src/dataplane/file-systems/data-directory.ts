@@ -1,8 +1,9 @@
 /**
  * The directory `data` of a volume's file system, and its owner.
  *
- * Containers get this directory, not the root of the file system. The root of an ext4 contains lost+found, so it is never empty:
- * databases that require an empty directory fail there, and Docker does not copy the image's files into the volume.
+ * Containers get this directory, not the root of the file system. The root of an ext4 contains lost+found, so
+ * it is never empty: databases that require an empty directory fail there, and Docker does not copy the
+ * image's files into the volume.
  */
 import { constants } from 'node:fs';
 import { type FileHandle, lstat, mkdir, open, opendir, rename } from 'node:fs/promises';
@@ -20,7 +21,10 @@ export type RootOwner = Pick<VolumeSpec, DirectoryOption | 'given'>;
 
 const DIRECTORY = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
 
-/** Creates the directory. It gets its owner before its final name, so that a crash never leaves `data` with the wrong owner. */
+/**
+ * Creates the directory. It gets its owner before its final name, so that a crash never leaves `data` with
+ * the wrong owner.
+ */
 export async function makeData(data: string, owner: RootOwner): Promise<void> {
   const unfinished = `${data}.new`;
   await mkdir(unfinished, { mode: 0o700 }).catch((reason: unknown) => {
@@ -90,7 +94,8 @@ async function setOwner(directory: string, { uid, gid, mode }: RootOwner): Promi
 
 /**
  * Returns true if the directory exists.
- * @throws `conflict` for a link: the backing file may come from an untrusted source, and a link could expose a directory of the host
+ * @throws `conflict` for a link: the backing file may come from an untrusted source, and a link could expose
+ * a directory of the host
  */
 export async function hasData(data: string): Promise<boolean> {
   const found = await lstat(data).catch((reason: unknown) => {
@@ -111,13 +116,22 @@ function notADirectory(file: string, cause?: unknown): AppError {
   );
 }
 
-/** Converts an owner as containers see it to the owner on this host. They differ with userns-remap. Never rejects. */
+/**
+ * Converts an owner as containers see it to the owner on this host. They differ with userns-remap. Never
+ * rejects.
+ */
 export type OwnerOnHost = (owner: Owner) => Promise<Owner>;
 
-/** An engine that starts mounts the volumes of its containers before it answers. Nearly all of those have their owner already. */
+/**
+ * An engine that starts mounts the volumes of its containers before it answers. Nearly all of those have
+ * their owner already.
+ */
 const ANSWER_MS = 5000;
 
-/** Returns the conversion for this engine. It asks only once: a change of userns-remap restarts the engine, and with it the plugin. */
+/**
+ * Returns the conversion for this engine. It asks only once: a change of userns-remap restarts the engine,
+ * and with it the plugin.
+ */
 export function followUserRemap(ctx: Ctx, engine: Pick<Engine, 'info'>): OwnerOnHost {
   let root: Owner | undefined;
   const known = retryUntilDone(ctx, 'find out whether Docker remaps users', async () => {

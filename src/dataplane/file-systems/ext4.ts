@@ -1,11 +1,13 @@
 /**
  * Checks and grows an ext4 that is not mounted, with e2fsck and resize2fs.
  *
- * An interrupted resize2fs leaves damage that `e2fsck -p` refuses to repair, although no file is affected. So the file system is
- * checked first, and carries a mark while resize2fs runs. With the mark, all damage comes from resize2fs, and `e2fsck -y` may repair
- * it without asking. The mark is in the superblock, so it also works on another host and with older records.
+ * An interrupted resize2fs leaves damage that `e2fsck -p` refuses to repair, although no file is affected. So
+ * the file system is checked first, and carries a mark while resize2fs runs. With the mark, all damage comes
+ * from resize2fs, and `e2fsck -y` may repair it without asking. The mark is in the superblock, so it also
+ * works on another host and with older records.
  *
- * That holds only while resize2fs moves nothing, so a growth that needs more than the reserved descriptor blocks is refused.
+ * That holds only while resize2fs moves nothing, so a growth that needs more than the reserved descriptor
+ * blocks is refused.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -62,17 +64,23 @@ export interface GrowthHooks {
 /** The tools that only ext4 has. */
 export interface Ext4Tools {
   /**
-   * Runs e2fsck, unless the file system was unmounted cleanly. It replays the journal and makes all safe repairs. That takes
-   * milliseconds for a clean file system, but possibly hours for a large damaged one, which is longer than a mount may take.
-   * @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has
+   * Runs e2fsck, unless the file system was unmounted cleanly. It replays the journal and makes all safe
+   * repairs. That takes milliseconds for a clean file system, but possibly hours for a large damaged one,
+   * which is longer than a mount may take.
+   * @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the
+   * caller has
    */
   readonly check: (ctx: Ctx, device: string, beforeRepair?: BeforeRepair) => Promise<void>;
-  /** Returns true while an ext4 is checked or extended. Between two programs of that work, the kernel reports the device as unused. */
+  /**
+   * Returns true while an ext4 is checked or extended. Between two programs of that work, the kernel reports
+   * the device as unused.
+   */
   readonly isBusy: (device: string) => boolean;
   /** Returns the size of the ext4 on the device in bytes, also while it is mounted. */
   readonly sizeOfExt4: (ctx: Ctx, device: string) => Promise<number>;
   /**
-   * Extends an ext4 to `sizeBytes`, which its device must have. The work continues after the caller's timeout.
+   * Extends an ext4 to `sizeBytes`, which its device must have. The work continues after the caller's
+   * timeout.
    * @throws `in_use` if a container has it mounted; what `check` and `growExt4` throw
    */
   readonly growUnmountedExt4: (
@@ -93,8 +101,9 @@ export function createExt4Tools(mounter: Pick<Mounter, 'readHead'>): Ext4Tools {
     beforeRepair?: BeforeRepair,
   ): Promise<CommandResult | null> {
     const preen = longCommand('e2fsck', ['-p', device]);
-    // A device that is still mounted, for example by a running container, needs no check: both mounts share the file system.
-    // This comes before `readDeviceHead`, which reads from the device: its host may be unavailable.
+    // A device that is still mounted, for example by a running container, needs no check: both mounts share
+    // the file system. This comes before `readDeviceHead`, which reads from the device: its host may be
+    // unavailable.
     if (!checks.isRunning(device) && (await isDeviceInUse(device)) && !checks.isRunning(device)) return null;
     if (checks.isRunning(device)) return checks.run(ctx, device, preen);
     const head = await readDeviceHead(ctx, mounter, device);
@@ -156,7 +165,10 @@ function ext4Bytes(head: Buffer): number {
   return blocks * (1024 << head.readUInt32LE(LOG_BLOCK_SIZE));
 }
 
-/** Returns the size up to which the group descriptors fit into their blocks. Beyond it, resize2fs moves inode tables and files. */
+/**
+ * Returns the size up to which the group descriptors fit into their blocks. Beyond it, resize2fs moves inode
+ * tables and files.
+ */
 function largestSafeBytes(head: Buffer): number {
   const features = head.readUInt32LE(INCOMPATIBLE_FEATURES);
   // With meta_bg, new groups hold their own descriptors.
@@ -200,7 +212,8 @@ async function repairExt4(ctx: Ctx, device: string): Promise<CommandResult> {
 /**
  * Extends the file system to `sizeBytes`, which its device must have. Returns the result of resize2fs.
  * @param head the first bytes of the device
- * @throws `invalid_argument` if that size is not safe; `internal` if the file system is damaged; `FailedGrowthError`
+ * @throws `invalid_argument` if that size is not safe; `internal` if the file system is damaged;
+ * `FailedGrowthError`
  */
 async function growExt4(ctx: Ctx, device: string, head: Buffer, sizeBytes: number): Promise<CommandResult> {
   rejectUnsafeSize(head, sizeBytes);
@@ -211,8 +224,8 @@ async function growExt4(ctx: Ctx, device: string, head: Buffer, sizeBytes: numbe
   }
   await setMark(ctx, device, MARK);
   await failPoint('before resize2fs');
-  // Without -f, it compares the times of the last check and the last mount, which the clocks of two hosts may have written.
-  // The size is explicit, because the device may be larger than the size that was checked.
+  // Without -f, it compares the times of the last check and the last mount, which the clocks of two hosts may
+  // have written. The size is explicit, because the device may be larger than the size that was checked.
   const result = await run(ctx, 'resize2fs', '-f', device, `${String(sizeBytes / 1024)}K`);
   await failPoint('after resize2fs');
   try {

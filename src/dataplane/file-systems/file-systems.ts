@@ -48,13 +48,15 @@ export interface MountObservation {
 /**
  * discard: deleted files free space in the pool.
  *
- * dioread_lock: ext4 marks blocks as written before it writes their data. Without this option it marks them afterwards, which
- * fails if the pool is full. Later writes to these blocks then read as zeros after the next mount, even if they were flushed
- * and acknowledged (measured on Linux 6.18: PostgreSQL lost pages of an index after its recovery).
+ * dioread_lock: ext4 marks blocks as written before it writes their data. Without this option it marks them
+ * afterwards, which fails if the pool is full. Later writes to these blocks then read as zeros after the next
+ * mount, even if they were flushed and acknowledged (measured on Linux 6.18: PostgreSQL lost pages of an
+ * index after its recovery).
  */
 const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
   ext4: ['dioread_lock', 'discard'],
-  // nouuid: the host may have a copy of the volume mounted. The lock of the backing file already prevents a second mount.
+  // nouuid: the host may have a copy of the volume mounted. The lock of the backing file already prevents a
+  // second mount.
   xfs: ['discard', 'nouuid'],
 };
 
@@ -89,8 +91,9 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   /** Unmounts whatever is mounted there. Idempotent. */
   readonly unmount: (ctx: Ctx, mountpoint: string) => Promise<void>;
   /**
-   * Shuts down a file system whose device is gone: even reads of cached files fail then in the containers that still have it mounted. With
-   * `dead`, it also works if only they have mounted it, for example after a restart of the plugin. The caller unmounts it.
+   * Shuts down a file system whose device is gone: even reads of cached files fail then in the containers
+   * that still have it mounted. With `dead`, it also works if only they have mounted it, for example after a
+   * restart of the plugin. The caller unmounts it.
    * @throws `internal` if nothing is mounted there, or if the file system cannot do this
    */
   readonly shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) => Promise<void>;
@@ -98,16 +101,22 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   readonly observe: (mountpoint: string, isImported?: boolean) => Promise<MountObservation | null>;
   readonly measure: typeof measure;
   /**
-   * Sets the size of the balloon, a file that takes free space from the users of a mounted file system (balloon.ts).
-   * @throws `internal` if the file system does not have enough free space; `unavailable` while the balloon is suspended
+   * Sets the size of the balloon, a file that takes free space from the users of a mounted file system
+   * (balloon.ts).
+   * @throws `internal` if the file system does not have enough free space; `unavailable` while the balloon is
+   * suspended
    */
   readonly resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number) => Promise<void>;
   /**
-   * Slows down the writers of a file system with a balloon, until the result is called. Calls for one file system must not overlap. Never rejects.
-   * It has no effect on direct I/O, or before Linux 6.2. After a kill, it lasts until the next resize of the balloon.
+   * Slows down the writers of a file system with a balloon, until the result is called. Calls for one file
+   * system must not overlap. Never rejects. It has no effect on direct I/O, or before Linux 6.2. After a
+   * kill, it lasts until the next resize of the balloon.
    */
   readonly slowWriters: (ctx: Ctx, mountpoint: string) => Promise<() => Promise<void>>;
-  /** Waits for a resize of the balloon, and refuses later ones until the result is called. They would wait for a frozen file system. */
+  /**
+   * Waits for a resize of the balloon, and refuses later ones until the result is called. They would wait for
+   * a frozen file system.
+   */
   readonly suspendBalloon: (ctx: Ctx, mountpoint: string) => Promise<() => void>;
 }
 
@@ -218,14 +227,17 @@ function balloonRequests(
   };
 }
 
-/** Runs an operation that can hang, because the host with the data may be unavailable, or the file system frozen. */
+/**
+ * Runs an operation that can hang, because the host with the data may be unavailable, or the file system
+ * frozen.
+ */
 function onVolume<T>(mountpoint: string, operation: () => Promise<T>): Promise<T> {
   return onDisk(`the file system of volume ${path.basename(mountpoint)}`, operation);
 }
 
 /**
- * Measures the space of file systems on devices of `sizeBytes`. The results are in the order of `mounts`. A result is null if the
- * file system is not mounted, or read-only.
+ * Measures the space of file systems on devices of `sizeBytes`. The results are in the order of `mounts`. A
+ * result is null if the file system is not mounted, or read-only.
  */
 async function measure(
   mounts: readonly { readonly mountpoint: string; readonly sizeBytes: number }[],
@@ -298,7 +310,9 @@ async function mountDead(
   }
 }
 
-/** Fails silently if something is still mounted there, and for the mountpoint of a volume (mountpoints.ts). */
+/**
+ * Fails silently if something is still mounted there, and for the mountpoint of a volume (mountpoints.ts).
+ */
 async function removeMountpoint(mountpoint: string): Promise<void> {
   await rmdir(mountpoint).catch(() => undefined);
 }
@@ -357,14 +371,17 @@ async function anyEntryOf(mountpoint: string): Promise<MountEntry | null> {
   return at(mountpoint) ?? at(staging) ?? at(pin) ?? null;
 }
 
-/** Returns true if the file system accepts no writes. Since Linux 6.15, ext4 still shows `rw` after an error, and adds `emergency_ro`. */
+/**
+ * Returns true if the file system accepts no writes. Since Linux 6.15, ext4 still shows `rw` after an error,
+ * and adds `emergency_ro`.
+ */
 export function isReadOnly({ superOptions }: MountEntry): boolean {
   return superOptions.includes('ro') || superOptions.includes('emergency_ro');
 }
 
 /**
- * After an error, xfs shuts itself down: it stays mounted, and every call fails with EIO. On other failures, assumes that the
- * directory exists, so that a mounted volume is never treated as unprepared by mistake.
+ * After an error, xfs shuts itself down: it stays mounted, and every call fails with EIO. On other failures,
+ * assumes that the directory exists, so that a mounted volume is never treated as unprepared by mistake.
  */
 async function observeData(mountpoint: string): Promise<'present' | 'missing' | 'shut down'> {
   return onVolume(mountpoint, () => lstat(path.join(mountpoint, DATA_DIRECTORY))).then(

@@ -1,10 +1,11 @@
 /**
- * Freezes mounted file systems for snapshots. A process in the volume's initiator or in the keeper holds each freeze
- * (plugin/roles/freeze.c).
+ * Freezes mounted file systems for snapshots. A process in the volume's initiator or in the keeper holds each
+ * freeze (plugin/roles/freeze.c).
  *
  * INVARIANTS
  * - That process thaws when the plugin ends, and when the plugin has not renewed the freeze for 10 s.
- * - If that process is killed, the plugin thaws: at once, or at its next start. A marker file shows that the plugin made the freeze.
+ * - If that process is killed, the plugin thaws: at once, or at its next start. A marker file shows that the
+ *   plugin made the freeze.
  * - Nobody thaws a freeze of another program.
  */
 import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -35,7 +36,10 @@ export interface FrozenVolume {
   readonly fs: string;
 }
 
-/** One freeze. Call the methods in this order. Those that wait throw an `InterruptedError` if the freeze is lost. */
+/**
+ * One freeze. Call the methods in this order. Those that wait throw an `InterruptedError` if the freeze is
+ * lost.
+ */
 export interface Freeze {
   /** Flushes earlier writes to the disk. Writers are not blocked meanwhile. */
   sync(ctx: Ctx): Promise<void>;

@@ -1,8 +1,8 @@
 /**
  * Grows mounted file systems, each in a container that ends afterwards (plugin/roles/grow.c).
  *
- * The plugin cannot do that itself. The kernel may wait for the disk, and ext4 needs CAP_SYS_RESOURCE: a plugin that asks for this
- * capability does not start on hosts without it.
+ * The plugin cannot do that itself. The kernel may wait for the disk, and ext4 needs CAP_SYS_RESOURCE: a
+ * plugin that asks for this capability does not start on hosts without it.
  */
 import { lstat, readFile } from 'node:fs/promises';
 import type { FileSystem } from '../../config/values.js';
@@ -19,11 +19,15 @@ import { GROWER_PREFIX } from '../roles/role-container.js';
 
 /** Grows the file systems that this host has mounted. */
 export interface Grower {
-  /** True if this host can grow the file system while it is mounted. False for ext4 on a host without CAP_SYS_RESOURCE. */
+  /**
+   * True if this host can grow the file system while it is mounted. False for ext4 on a host without
+   * CAP_SYS_RESOURCE.
+   */
   canGrow(fs: FileSystem): Promise<boolean>;
   /**
    * Extends the file system to the size of its device, while containers use it. Idempotent.
-   * @throws `internal` if the kernel refuses; `unavailable` if it is not mounted, or if the Docker engine does not answer
+   * @throws `internal` if the kernel refuses; `unavailable` if it is not mounted, or if the Docker engine
+   * does not answer
    */
   grow(ctx: Ctx, volume: MountedVolume): Promise<void>;
 }

@@ -1,4 +1,7 @@
-/** Decides whether a file system can follow its data to a new size. Ask before the data grows, because that cannot be undone. */
+/**
+ * Decides whether a file system can follow its data to a new size. Ask before the data grows, because that
+ * cannot be undone.
+ */
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
 import { isExt4, rejectUnsafeSize } from './ext4.js';
@@ -7,9 +10,10 @@ import { isExt4, rejectUnsafeSize } from './ext4.js';
 const XFS_BLOCK_BYTES = 4;
 const XFS_BLOCKS_PER_GROUP = 84;
 /**
- * An xfs keeps the size of its allocation groups, and usually begins with four. A growth holds the headers of all new groups in the
- * memory of the kernel, and then writes them. The headers of this many groups still fit into the reserve of a pool. Each
- * mount reads them one after the other: with four times as many, a mount from another host has exceeded its time limit on busy hosts.
+ * An xfs keeps the size of its allocation groups, and usually begins with four. A growth holds the headers of
+ * all new groups in the memory of the kernel, and then writes them. The headers of this many groups still fit
+ * into the reserve of a pool. Each mount reads them one after the other: with four times as many, a mount
+ * from another host has exceeded its time limit on busy hosts.
  */
 const MAX_XFS_GROUPS = 1024;
 

@@ -15,7 +15,10 @@ export interface FoundFileSystem {
   readonly sectorBytes: SectorBytes;
 }
 
-/** Returns null unless the first bytes of a disk have the signature of exactly one file system, which volumes can have. ext2 and ext3 count as ext4. */
+/**
+ * Returns null unless the first bytes of a disk have the signature of exactly one file system, which volumes
+ * can have. ext2 and ext3 count as ext4.
+ */
 export function identifyFileSystem(head: Buffer): FoundFileSystem | null {
   if (head.length < IDENTIFYING_BYTES) return null;
   const hasText = (offset: number, text: string) =>

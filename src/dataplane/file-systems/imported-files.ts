@@ -1,6 +1,7 @@
 /**
- * Gives an imported file system the layout of a volume: its files move from its root into the directory that containers get
- * (data-directory.ts). Only names change. A mark in the file system says that this is done, so it also holds for snapshots and clones.
+ * Gives an imported file system the layout of a volume: its files move from its root into the directory that
+ * containers get (data-directory.ts). Only names change. A mark in the file system says that this is done, so
+ * it also holds for snapshots and clones.
  */
 import { chmod, chown, lstat, mkdir, open, readdir, rename } from 'node:fs/promises';
 import path from 'node:path';
@@ -14,7 +15,8 @@ const MARK = '.openebs-imported';
 const STAYING = new Set(['lost+found', UNFINISHED]);
 
 /**
- * Moves the files, or finishes an interrupted attempt. A file system that was a volume before only gets the mark.
+ * Moves the files, or finishes an interrupted attempt. A file system that was a volume before only gets the
+ * mark.
  * @throws `unavailable`
  */
 export async function gatherImportedFiles(root: string): Promise<void> {

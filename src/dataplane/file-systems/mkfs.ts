@@ -18,8 +18,8 @@ export interface DeviceFormatter {
    */
   readonly probe: (ctx: Ctx, device: string) => Promise<string | null>;
   /**
-   * Creates the file system, and continues after the caller's timeout. Call it only after `probe` has returned null: mkfs.ext4
-   * overwrites data without asking.
+   * Creates the file system, and continues after the caller's timeout. Call it only after `probe` has
+   * returned null: mkfs.ext4 overwrites data without asking.
    */
   readonly make: (ctx: Ctx, device: string, volume: VolumeSpec) => Promise<void>;
 }
@@ -51,8 +51,8 @@ export function createFormatter(mounter: Pick<Mounter, 'readHead'>): DeviceForma
 const EARLY_FORMAT_TIMEOUT_MS = 10_000;
 
 /**
- * Runs mkfs on the new backing file of a volume, which makes the first mount faster. Returns false and leaves the file blank
- * if that fails or takes too long: then `make` runs at the first mount, and reports the error.
+ * Runs mkfs on the new backing file of a volume, which makes the first mount faster. Returns false and leaves
+ * the file blank if that fails or takes too long: then `make` runs at the first mount, and reports the error.
  * @throws `no_space` if the pool has too little space for the file system
  */
 export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: VolumeSpec): Promise<boolean> {
@@ -78,7 +78,10 @@ export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: Volum
   }
 }
 
-/** Syncs the file, and returns the size of the journal of its ext4, or 0 if it has none. That is the last word of `s_jnl_blocks`. */
+/**
+ * Syncs the file, and returns the size of the journal of its ext4, or 0 if it has none. That is the last word
+ * of `s_jnl_blocks`.
+ */
 async function syncAndReadJournalBytes(file: string): Promise<number> {
   const handle = await open(file, 'r+');
   try {
@@ -102,24 +105,28 @@ const GIB = 2 ** 30;
 /**
  * Returns the arguments of mkfs for a volume, without the device.
  *
- * Every Linux from 5.10 on mounts the file systems, and its tools can repair them: so the newest features of the tools are
- * disabled, unless the user asks for them. Options of the user come last and win.
+ * Every Linux from 5.10 on mounts the file systems, and its tools can repair them: so the newest features of
+ * the tools are disabled, unless the user asks for them. Options of the user come last and win.
  *
- * The journal has its blocks from the start. If it took them from the pool when it is first written, a full pool would make the
- * volume read-only. So ext4 has no lazy_journal_init: in a file, mke2fs only reserves the blocks, as mkfs.xfs does.
+ * The journal has its blocks from the start. If it took them from the pool when it is first written, a full
+ * pool would make the volume read-only. So ext4 has no lazy_journal_init: in a file, mke2fs only reserves the
+ * blocks, as mkfs.xfs does.
  *
- * No mkfs discards the blocks first: those of a new volume are free anyway, and on a large one that takes longer than Docker waits.
+ * No mkfs discards the blocks first: those of a new volume are free anyway, and on a large one that takes
+ * longer than Docker waits.
  */
 export function mkfsArguments(volume: VolumeSpec): string[] {
   const { fs } = volume;
-  // Another host may have written the record, and `-d DIRECTORY` would copy files of this one into the volume.
+  // Another host may have written the record, and `-d DIRECTORY` would copy files of this one into the
+  // volume.
   const mkfsOptions = parseMkfsOptions(fs, volume.mkfsOptions.join(' '));
   if (fs === 'ext4') return [...ext4Arguments(volume), ...withFeatures(mkfsOptions)];
   return [...xfsArguments(volume), ...mkfsOptions];
 }
 
 function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeSpec): string[] {
-  // The kernel writes the inode tables later, if they are not initialized. That would free their blocks in a thick volume.
+  // The kernel writes the inode tables later, if they are not initialized. That would free their blocks in a
+  // thick volume.
   const lazy = provision === 'thick' ? 0 : 1;
   const always = ['-q', '-m', '0', '-E', `nodiscard,lazy_itable_init=${String(lazy)}`, '-O', OLD_TOOLS];
   const choosesBlocks = mkfsOptions.includes('-b') || mkfsOptions.includes('-T');

@@ -54,7 +54,10 @@ export class ContainerJobs implements Jobs {
     }
   }
 
-  /** Removes the containers that an earlier process has left, or that the engine could not remove. Never rejects. */
+  /**
+   * Removes the containers that an earlier process has left, or that the engine could not remove. Never
+   * rejects.
+   */
   async removeLeftovers(ctx: Ctx): Promise<void> {
     const { paths } = this.#options;
     try {

@@ -2,11 +2,13 @@
  * The contract of jobs. A job runs one program of the data-plane image to its end, in a container of its own.
  *
  * GUARANTEES
- * - Its command, its files and its output never pass through the Docker engine or a disk, so `docker inspect` and `docker logs` show
- *   none of them. The files are in the container's memory, and end with it.
- * - A job ends when its signal aborts, and when the plugin's process ends. So a step that is repeated starts it again.
+ * - Its command, its files and its output never pass through the Docker engine or a disk, so `docker inspect`
+ *   and `docker logs` show none of them. The files are in the container's memory, and end with it.
+ * - A job ends when its signal aborts, and when the plugin's process ends. So a step that is repeated starts
+ *   it again.
  * - Two jobs with the same name never run at once on one host, also across a restart of the plugin.
- * - When `run` settles, the container is gone and its mounts are free, unless the Docker engine does not answer.
+ * - When `run` settles, the container is gone and its mounts are free, unless the Docker engine does not
+ *   answer.
  */
 import type { Socket } from 'node:net';
 import type { Ctx } from '../../context.js';
@@ -28,20 +30,27 @@ export interface JobFile {
   readonly gid?: number;
 }
 
-/** What a job runs, and what it may use. It can write only to `/tmp`, which is in memory, and to its mounts. */
+/**
+ * What a job runs, and what it may use. It can write only to `/tmp`, which is in memory, and to its mounts.
+ */
 export interface Job {
   /** Up to 50 letters, digits and dashes, such as `import-OPERATION`. The container is `openebs-job-NAME`. */
   readonly name: string;
   /** `ceph`: runs a program of the Ceph client image instead. */
   readonly image?: 'ceph';
-  /** The program and its arguments. Users of the host can see them, as they see the environment: secrets belong into `files`. */
+  /**
+   * The program and its arguments. Users of the host can see them, as they see the environment: secrets
+   * belong into `files`.
+   */
   readonly command: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
   readonly files?: readonly JobFile[];
   readonly mounts?: readonly JobMount[];
   /** Without `CAP_`. By default it has none. */
   readonly capabilities?: readonly string[];
-  /** Lets it attach loop devices and mount them, for itself alone. It also needs SYS_ADMIN and MKNOD for that. */
+  /**
+   * Lets it attach loop devices and mount them, for itself alone. It also needs SYS_ADMIN and MKNOD for that.
+   */
   readonly mountsImages?: boolean;
   /** Gives it /dev/fuse. It also needs `mountsImages` to mount. */
   readonly hasFuse?: boolean;
@@ -58,7 +67,10 @@ export interface Job {
   readonly onSocket?: (socket: Socket) => void;
   /** Gets standard output as it comes, in place of `onLine`. */
   readonly onOutput?: (chunk: Buffer) => void;
-  /** Gets each line of standard output that is not empty. A carriage return also ends a line. If a listener throws, the job ends with that error. */
+  /**
+   * Gets each line of standard output that is not empty. A carriage return also ends a line. If a listener
+   * throws, the job ends with that error.
+   */
   readonly onLine?: (line: string) => void;
   /** The same for standard error. */
   readonly onErrorLine?: (line: string) => void;
@@ -84,9 +96,10 @@ export class MissingSourceError extends AppError {
 /** Runs the jobs of this host. */
 export interface Jobs {
   /**
-   * Runs the job, with a low priority for the processor and the disks. Waits first for a job with the same name.
-   * @throws `unavailable` if the job was killed or the engine does not answer; `canceled` after the signal has aborted;
-   * MissingSourceError
+   * Runs the job, with a low priority for the processor and the disks. Waits first for a job with the same
+   * name.
+   * @throws `unavailable` if the job was killed or the engine does not answer; `canceled` after the signal
+   * has aborted; MissingSourceError
    */
   run(ctx: Ctx, job: Job): Promise<JobEnd>;
 }

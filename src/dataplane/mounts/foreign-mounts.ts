@@ -5,13 +5,14 @@ import { runCommand } from '../command.js';
 import { type MountEntry, readMounts, contains } from '../../lib/mount-info.js';
 
 /**
- * Unmounts the plugin's copies of other programs' mounts. The plugin gets /var/lib with everything that is mounted below it, also the
- * file systems of running containers, which would otherwise stay mounted after the containers stop. Keeps a copy if the original would be unmounted
- * too: if its parent mount is shared, or the parent of any mount below it, because a lazy unmount includes everything below.
+ * Unmounts the plugin's copies of other programs' mounts. The plugin gets /var/lib with everything that is
+ * mounted below it, also the file systems of running containers, which would otherwise stay mounted after the
+ * containers stop. Keeps a copy if the original would be unmounted too: if its parent mount is shared, or the
+ * parent of any mount below it, because a lazy unmount includes everything below.
  *
- * Since version 28, Docker makes the plugin's whole mount tree shared, despite `rslave` in config.json. Then no copy could be
- * unmounted, and that of a volume's mount would keep its device for ever. So this first makes the tree a slave: mounts propagate
- * from the host to the plugin, but not back.
+ * Since version 28, Docker makes the plugin's whole mount tree shared, despite `rslave` in config.json. Then
+ * no copy could be unmounted, and that of a volume's mount would keep its device for ever. So this first
+ * makes the tree a slave: mounts propagate from the host to the plugin, but not back.
  */
 export async function pruneMounts(ctx: Ctx, below: string, keep: string): Promise<void> {
   const slave = await runCommand(ctx, 'mount', ['--make-rslave', below]);
@@ -21,7 +22,8 @@ export async function pruneMounts(ctx: Ctx, below: string, keep: string): Promis
       'cannot separate the mounts of the plugin from the host: devices of unmounted volumes may stay in use, and other hosts then cannot mount these volumes',
     );
   const kept = await realpath(keep);
-  // A mount can hide others, which the next round reaches. With a shared root, each volume has such a second mount.
+  // A mount can hide others, which the next round reaches. With a shared root, each volume has such a second
+  // mount.
   for (let before = Infinity; ;) {
     const copies = prunable(await readMounts(), below, kept);
     if (copies.length === 0 || copies.length >= before) return;

@@ -5,7 +5,10 @@ import type { Engine } from '../../docker/engine.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { readMounts } from '../../lib/mount-info.js';
 
-/** Matches the engine's directory for a plugin's mounts. The groups are the path below the engine's data root, and the plugin's ID. */
+/**
+ * Matches the engine's directory for a plugin's mounts. The groups are the path below the engine's data root,
+ * and the plugin's ID.
+ */
 export const PROPAGATED_MOUNT = /\/(plugins\/([0-9a-f]{64})\/propagated-mount)$/;
 
 /** Returns the engine's directory for this plugin's mounts; null outside of a managed plugin. */
@@ -19,10 +22,16 @@ export async function propagatedMount(
   return below === undefined ? null : path.join((await engine.info(ctx)).dataRoot, below);
 }
 
-/** Converts a path below `mountRoot` to a path on the host. Returns '' until the engine has reported its data root. */
+/**
+ * Converts a path below `mountRoot` to a path on the host. Returns '' until the engine has reported its data
+ * root.
+ */
 export type HostPathOf = (mountpoint: string) => string;
 
-/** Asks the engine in the background where the plugin's mounts are on the host, and returns the function that converts paths. */
+/**
+ * Asks the engine in the background where the plugin's mounts are on the host, and returns the function that
+ * converts paths.
+ */
 export function followHostMounts(ctx: Ctx, engine: Pick<Engine, 'info'>, mountRoot: string): HostPathOf {
   let onHost: string | null = null;
   const search = retryUntilDone(ctx, 'find the mounts of the plugin on the host', async () => {

@@ -1,12 +1,14 @@
 /**
  * Lets the plugin see the same disks in its state directory as the host does.
  *
- * The plugin gets a copy of the host's mounts below /var/lib when it starts. On most hosts no later mount reaches that copy,
- * despite `rslave` in config.json: runc first makes the mount with the plugin's root file system private, and that is the mount
- * of /var/lib unless Docker's directory has its own. The plugin would then write to a directory that a new disk hides.
+ * The plugin gets a copy of the host's mounts below /var/lib when it starts. On most hosts no later mount
+ * reaches that copy, despite `rslave` in config.json: runc first makes the mount with the plugin's root file
+ * system private, and that is the mount of /var/lib unless Docker's directory has its own. The plugin would
+ * then write to a directory that a new disk hides.
  *
- * So the plugin makes its own copy of the state directory, which the kernel keeps up to date if the host shares its mounts, as
- * systemd does. It does not rely on that: before it uses a pool, it compares its mounts with the host's, and replays the missing mounts and unmounts.
+ * So the plugin makes its own copy of the state directory, which the kernel keeps up to date if the host
+ * shares its mounts, as systemd does. It does not rely on that: before it uses a pool, it compares its mounts
+ * with the host's, and replays the missing mounts and unmounts.
  */
 import { readdir, readFile, realpath } from 'node:fs/promises';
 import path from 'node:path';
@@ -37,10 +39,14 @@ export interface HostViewDeps {
   readonly restart: (reason: string) => void;
 }
 
-/** What the plugin can find out about the mounts of the host. Outside of a managed plugin, there seem to be none. */
+/**
+ * What the plugin can find out about the mounts of the host. Outside of a managed plugin, there seem to be
+ * none.
+ */
 export interface HostMounts {
   /**
-   * Returns a text that changes with the mounts at, above and below the state directory. The plugin has followed them by then.
+   * Returns a text that changes with the mounts at, above and below the state directory. The plugin has
+   * followed them by then.
    * @throws if the mounts cannot be read
    */
   fingerprint(): Promise<string>;
@@ -57,7 +63,10 @@ export interface HostMounts {
 
 /** Where the state directory is, without symbolic links. */
 interface Directories {
-  /** The directory in the host's /proc of the process that runs the plugin. It has the mounts from which containers get theirs. */
+  /**
+   * The directory in the host's /proc of the process that runs the plugin. It has the mounts from which
+   * containers get theirs.
+   */
   readonly parent: string;
   readonly onHost: string;
   readonly inPlugin: string;
@@ -92,7 +101,8 @@ export class HostView implements HostMounts {
   }
 
   /**
-   * Call it before the plugin opens files of its state directory. Idempotent. Does nothing outside of a managed plugin.
+   * Call it before the plugin opens files of its state directory. Idempotent. Does nothing outside of a
+   * managed plugin.
    * @throws `unavailable` if containers of the plugin use a state directory that a disk hides
    */
   async start(): Promise<void> {
@@ -214,7 +224,9 @@ export class HostView implements HostMounts {
     this.#stale = { differences, reason, atMs: performance.now() };
   }
 
-  /** The plugin has read its identity and records from the former directory, and may have files open there. */
+  /**
+   * The plugin has read its identity and records from the former directory, and may have files open there.
+   */
   #restartIfStateMoved(host: MountTree): boolean {
     const { paths, restart } = this.#deps;
     this.#hasStateMoved = placeOfState(paths, host) !== this.#statePlace;
@@ -277,7 +289,10 @@ async function readHostTree(directories: Directories): Promise<MountTree> {
   return { directory, mounts: (await readHostMounts(directories)).filter(isRelated) };
 }
 
-/** The directories in which the plugin and etcd keep files open, by their paths on the host. `directory`: the state directory. */
+/**
+ * The directories in which the plugin and etcd keep files open, by their paths on the host. `directory`: the
+ * state directory.
+ */
 function stateDirectories(paths: HostPaths, directory: string): string[] {
   const all = [paths.state, paths.etcdData, paths.containers, paths.localState];
   return all.map((one) => path.join(directory, path.relative(paths.state, one)));
@@ -295,7 +310,10 @@ const ROLE_PROCESS = 'openebs-role\n';
 /** Where these containers have parts of the state directory. */
 const ROLE_MOUNTS = new Set(['/spec', '/data']);
 
-/** etcd and the targets keep the directories with which they started. A plugin on the new disk would work with outdated copies. */
+/**
+ * etcd and the targets keep the directories with which they started. A plugin on the new disk would work with
+ * outdated copies.
+ */
 async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountTree): Promise<void> {
   const covered = stateDirectories(paths, directory).flatMap((one) => {
     const places = placesOf(mounts, one);
@@ -330,7 +348,10 @@ export interface RoleProcess {
   readonly mounts: readonly MountEntry[];
 }
 
-/** Finds the plugin's running containers in the host's /proc. That also works while a mount hides their directories. */
+/**
+ * Finds the plugin's running containers in the host's /proc. That also works while a mount hides their
+ * directories.
+ */
 export async function findRoleProcesses(paths: HostPaths): Promise<RoleProcess[]> {
   const found: RoleProcess[] = [];
   for (const name of await readdir(paths.view('/proc'))) {

@@ -31,10 +31,11 @@ export interface MountCheck {
 /**
  * Checks that the Docker engine sees the plugin's mounts, and restarts the plugin if it does not.
  *
- * When an engine starts again after it was killed, it stops the plugin, unmounts the plugin's mount tree, and starts the plugin
- * again. It does these steps concurrently (HandleExitEvent and restore in moby's plugin/manager.go, 20.10 to 28). If it
- * unmounts the new tree before the new process starts, that process mounts volumes only for itself: each Mount succeeds, but no
- * container can start, because the engine does not find the mounted path. Another restart of the plugin solves this.
+ * When an engine starts again after it was killed, it stops the plugin, unmounts the plugin's mount tree, and
+ * starts the plugin again. It does these steps concurrently (HandleExitEvent and restore in moby's
+ * plugin/manager.go, 20.10 to 28). If it unmounts the new tree before the new process starts, that process
+ * mounts volumes only for itself: each Mount succeeds, but no container can start, because the engine does
+ * not find the mounted path. Another restart of the plugin solves this.
  */
 export function createMountCheck({ engine, paths, fileSystems, restart }: MountCheckDeps): MountCheck {
   const marker = paths.view(path.join(paths.run, 'unseen-mounts'));

@@ -1,11 +1,12 @@
 /**
- * Attaches loop devices, and mounts and unmounts file systems, with the program openebs-mounter (plugin/roles/mounter.c). The
- * first request starts it.
+ * Attaches loop devices, and mounts and unmounts file systems, with the program openebs-mounter
+ * (plugin/roles/mounter.c). The first request starts it.
  *
- * The plugin never waits for a disk or for another host. While these do not answer, the kernel blocks each process that mounts
- * or unmounts the device. Not even SIGKILL ends such a process, and the plugin could neither stop nor start again. So another
- * container of the volume makes the last unmount, and an initiator also the first mount (`hold` in Role.pm, mounter.c). It also
- * resizes the balloon, for the same reason. On the host that stores the volume, the keeper makes the last unmount (keeper.ts).
+ * The plugin never waits for a disk or for another host. While these do not answer, the kernel blocks each
+ * process that mounts or unmounts the device. Not even SIGKILL ends such a process, and the plugin could
+ * neither stop nor start again. So another container of the volume makes the last unmount, and an initiator
+ * also the first mount (`hold` in Role.pm, mounter.c). It also resizes the balloon, for the same reason. On
+ * the host that stores the volume, the keeper makes the last unmount (keeper.ts).
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import net from 'node:net';
@@ -48,7 +49,10 @@ interface Mounted {
   readonly type: string;
 }
 
-/** How long an unmount waits for the last writes. They continue after that, and the plugin detaches the device later. */
+/**
+ * How long an unmount waits for the last writes. They continue after that, and the plugin detaches the device
+ * later.
+ */
 const FLUSH_MS = 20_000;
 
 /** The requests about loop devices and their files. */
@@ -60,7 +64,10 @@ interface DeviceRequests {
   readonly attach: (ctx: Ctx, file: string, sizeBytes: number, sectorBytes: number) => Promise<OpenDevice>;
   /** Counts the blocks of a file. Fails with EOPNOTSUPP if its file system cannot report them. */
   readonly countBlocks: (file: string) => Promise<FileBlocks>;
-  /** Makes xfs take one new block for each shared block that is overwritten in this file, or in new files of this directory. */
+  /**
+   * Makes xfs take one new block for each shared block that is overwritten in this file, or in new files of
+   * this directory.
+   */
   readonly unshareSingleBlocks: (file: string) => Promise<void>;
   /** Extends a backing file to at least this size. */
   readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
@@ -72,7 +79,10 @@ interface DeviceRequests {
   readonly cutOff: (ctx: Ctx, device: string, identity: string) => Promise<void>;
   /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
   readonly guard: (ctx: Ctx, file: string) => Promise<OpenDevice>;
-  /** Shuts down a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
+  /**
+   * Shuts down a file system whose device is gone: containers that have it mounted cannot even read cached
+   * files any more.
+   */
   readonly shutDown: (ctx: Ctx, directory: string) => Promise<void>;
   /** Returns the file that a loop device uses. */
   readonly fileOf: (device: string) => Promise<LoopFile>;
@@ -103,39 +113,63 @@ interface CopyRequests {
    * @throws `in_use` if the file has a writer
    */
   readonly lockFile: (ctx: Ctx, file: string) => Promise<FileLock>;
-  /** Gives the keeper a job of plugin/roles/copy.h. Returns the connection for its reports, which ends with the job. */
+  /**
+   * Gives the keeper a job of plugin/roles/copy.h. Returns the connection for its reports, which ends with
+   * the job.
+   */
   readonly letKeeperWork: (job: string, directory: string, file?: string) => Promise<net.Socket>;
 }
 
-/** The requests to the program. All throw `canceled`, `deadline_exceeded`, or `internal` with the kernel's error message. */
+/**
+ * The requests to the program. All throw `canceled`, `deadline_exceeded`, or `internal` with the kernel's
+ * error message.
+ */
 export interface Mounter extends DeviceRequests, CopyRequests {
-  /** Lets the keeper write to the directory, however long that takes. Returns `busy` if its last write to this disk still waits. */
+  /**
+   * Lets the keeper write to the directory, however long that takes. Returns `busy` if its last write to this
+   * disk still waits.
+   */
   readonly letKeeperWrite: (directory: string, how: 'write' | 'sync') => Promise<string>;
   /** Opens a connection for the protocol in plugin/roles/watcher.c. */
   readonly connectWatcher: () => Promise<net.Socket>;
-  /** Opens a connection for the protocol in plugin/roles/freeze.c. It ends at once if no container can hold the freeze. */
+  /**
+   * Opens a connection for the protocol in plugin/roles/freeze.c. It ends at once if no container can hold
+   * the freeze.
+   */
   readonly connectFreeze: (directory: string, marker: string) => Promise<net.Socket>;
   /** Thaws the file system on the device if the marker says that a freeze of the plugin still exists. */
   readonly thawLeftover: (ctx: Ctx, marker: string, frozen: Omit<Mounted, 'directory'>) => Promise<void>;
-  /** Opens a connection that gets a line at once, and one after each change of the mounts in this file /proc/PID/mountinfo. */
+  /**
+   * Opens a connection that gets a line at once, and one after each change of the mounts in this file
+   * /proc/PID/mountinfo.
+   */
   readonly watchMounts: (table: string) => Promise<net.Socket>;
   /** Mounts the file system. The options are those of mount(8), separated by commas. */
   readonly mount: (ctx: Ctx, request: Mounted & { readonly options: string }) => Promise<void>;
-  /** Pins the directory `data` of the file system at `staging`, and then moves that to `mountpoint`. Fails if `data` is a link. */
+  /**
+   * Pins the directory `data` of the file system at `staging`, and then moves that to `mountpoint`. Fails if
+   * `data` is a link.
+   */
   readonly publish: (ctx: Ctx, places: MountPlaces) => Promise<void>;
   /**
    * Waits until the disk has completed a new write and all earlier ones. The file system stays mounted.
    * Returns early if the signal aborts.
    */
   readonly flush: (ctx: Ctx, directory: string) => Promise<void>;
-  /** Unmounts the file system, and resolves when all data is on the device. After `directory`, it tries to unmount `pin`. */
+  /**
+   * Unmounts the file system, and resolves when all data is on the device. After `directory`, it tries to
+   * unmount `pin`.
+   */
   readonly unmount: (ctx: Ctx, mounted: Omit<Mounted, 'type'>, pin?: string) => Promise<void>;
   /**
    * Lets the initiator of a volume extend its device.
    * @throws `unavailable` if there is no initiator, or if its target does not serve that size yet
    */
   readonly growInitiator: (ctx: Ctx, volumeId: string, bytes: number) => Promise<void>;
-  /** Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an initiator. */
+  /**
+   * Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an
+   * initiator.
+   */
   readonly resizeBalloon: (ctx: Ctx, mounted: Mounted, bytes: number) => Promise<boolean>;
 }
 
@@ -223,7 +257,10 @@ export function readDeviceHead(
   });
 }
 
-/** The keeper cannot mount, but it knows whether an earlier unmount still waits for the disk: a mount would wait as well. */
+/**
+ * The keeper cannot mount, but it knows whether an earlier unmount still waits for the disk: a mount would
+ * wait as well.
+ */
 async function awaitEarlierUnmount(
   ctx: Ctx,
   { device, directory }: Omit<Mounted, 'type'>,
@@ -302,7 +339,10 @@ const PROGRAM = 'openebs-mounter';
 const [LOCKED, CANNOT_OPEN, NO_LOOP_DRIVER] = ['3', '4', '5'];
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
-/** How long to wait for the end of an aborted request, so that it does not interfere with the caller's cleanup. */
+/**
+ * How long to wait for the end of an aborted request, so that it does not interfere with the caller's
+ * cleanup.
+ */
 const END_MS = 4000;
 
 /** Sends a request to the program, and returns the connection. */

@@ -1,9 +1,10 @@
 /**
  * The directories on which the plugin mounts volumes.
  *
- * Users can take the `Mountpoint` of a volume, or a directory below it, for a bind mount. Docker does not mount the volume for
- * such a container. If the path is missing, it creates it, and the container writes to the disk of the host. So each mountpoint
- * contains a broken link in place of the volume's directory: while the volume is not mounted on top of it, that start fails.
+ * Users can take the `Mountpoint` of a volume, or a directory below it, for a bind mount. Docker does not
+ * mount the volume for such a container. If the path is missing, it creates it, and the container writes to
+ * the disk of the host. So each mountpoint contains a broken link in place of the volume's directory: while
+ * the volume is not mounted on top of it, that start fails.
  */
 import { lstat, mkdir, readdir, rmdir, symlink, unlink } from 'node:fs/promises';
 import path from 'node:path';
@@ -16,8 +17,9 @@ export const DATA_DIRECTORY = 'data';
 /**
  * Where the file system of one volume is mounted. Each path ends with the ID of the volume.
  *
- * Docker follows links in the path that it gets, at any time after the answer. Another host can make `data` a link, also on the device of
- * a mounted file system. So a file system appears at its mountpoint only while `data` is pinned.
+ * Docker follows links in the path that it gets, at any time after the answer. Another host can make `data` a
+ * link, also on the device of a mounted file system. So a file system appears at its mountpoint only while
+ * `data` is pinned.
  */
 export interface MountPlaces {
   /** Docker gets `data` below it. */
@@ -37,7 +39,8 @@ export function mountPlacesOf(mountpoint: string): MountPlaces {
 export async function makeMountpoint(mountpoint: string): Promise<void> {
   await mkdir(mountpoint, { recursive: true, mode: 0o700 });
   const data = path.join(mountpoint, DATA_DIRECTORY);
-  // Docker has created it while the link was missing. If it has files, it stays: see `findWrittenMountpoints`.
+  // Docker has created it while the link was missing. If it has files, it stays: see
+  // `findWrittenMountpoints`.
   if (await isDirectoryOfHost(data)) await rmdir(data).catch(() => undefined);
   // The link usually exists already. A mount must not fail because of it.
   await symlink('the-volume-is-not-mounted', data).catch(() => undefined);

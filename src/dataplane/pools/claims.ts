@@ -1,9 +1,10 @@
 /**
  * The part of a pool's contract about space that is free on a disk, but already reserved.
  *
- * To overwrite a block that a replica shares with a snapshot or a clone takes a new block. No balloon can prevent that write, and if
- * it fails, the file system of the volume breaks. So each shared block of a replica is a claim on the free space of its pool, whether
- * the volume is mounted or not. `Pool.disk` leaves all claims out of `freeBytes`.
+ * To overwrite a block that a replica shares with a snapshot or a clone takes a new block. No balloon can
+ * prevent that write, and if it fails, the file system of the volume breaks. So each shared block of a
+ * replica is a claim on the free space of its pool, whether the volume is mounted or not. `Pool.disk` leaves
+ * all claims out of `freeBytes`.
  */
 import type { ReplicaKey } from './replica.js';
 

@@ -1,24 +1,32 @@
 /**
- * The contract for what a move leaves on the disks: a mark on the old replica, and a note on the new one. Together they tell where a
- * volume is, even if the records are older than its move. Each adapter passes test/contract/move-marks-contract.ts.
+ * The contract for what a move leaves on the disks: a mark on the old replica, and a note on the new one.
+ * Together they tell where a volume is, even if the records are older than its move. Each adapter passes
+ * test/contract/move-marks-contract.ts.
  *
  * INVARIANTS
  * - A marked replica has no data for the rest of `Pool`, so nothing can serve, mount or change it.
- * - Each change survives a power failure when its method resolves. A mark needs no space, because full pools are a reason to move.
+ * - Each change survives a power failure when its method resolves. A mark needs no space, because full pools
+ *   are a reason to move.
  */
 import { AppError } from '../../errors.js';
 import type { Replica, ReplicaKey } from './replica.js';
 
 /** Marks the replicas that have left a pool, and those that have arrived. */
 export interface MoveMarks {
-  /** Marks a replica as moved, in one atomic step. Nobody may have it open. Does nothing if it is marked already. */
+  /**
+   * Marks a replica as moved, in one atomic step. Nobody may have it open. Does nothing if it is marked
+   * already.
+   */
   mark(replica: ReplicaKey, successor: Successor): Promise<void>;
   /**
    * Returns null if the replica has no mark.
    * @throws `unavailable` if the pool cannot be read
    */
   find(replica: ReplicaKey): Promise<MovedReplica | null>;
-  /** Makes a marked replica usable again, with at least the generation of `replica`. Does nothing without a mark. */
+  /**
+   * Makes a marked replica usable again, with at least the generation of `replica`. Does nothing without a
+   * mark.
+   */
   unmark(replica: Replica): Promise<void>;
   /** Deletes a marked replica with its snapshots. Never deletes one without a mark. */
   delete(replica: ReplicaKey): Promise<void>;

@@ -5,7 +5,10 @@ export interface PoolSpace {
   readonly sizeBytes: number;
   /** Without `claimedBytes`. */
   readonly freeBytes: number;
-  /** Free space of the disk that volumes need to overwrite shared blocks (claims.ts); undefined if there is none. */
+  /**
+   * Free space of the disk that volumes need to overwrite shared blocks (claims.ts); undefined if there is
+   * none.
+   */
   readonly claimedBytes?: number | undefined;
   /** How many more files the pool's file system can store; undefined if there is no limit. */
   readonly freeFiles?: number;
@@ -28,13 +31,19 @@ export interface PoolDisk extends PoolSpace {
   readonly rootFreeBytes: number;
 }
 
-/** Free space that a pool keeps for other programs, which may write between two checks. A pool with less free space is full. */
+/**
+ * Free space that a pool keeps for other programs, which may write between two checks. A pool with less free
+ * space is full.
+ */
 export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
   const mib = Math.floor((sizeBytes * 0.05) / 2 ** 20);
   return Math.min(1024, Math.max(128, mib)) * 2 ** 20;
 }
 
-/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/space/balloon-plan.ts). */
+/**
+ * Volumes get the space of their pool in steps, so they are full a little before it is
+ * (volumes/space/balloon-plan.ts).
+ */
 const UNUSABLE_BYTES = 8 * 2 ** 20;
 
 /** Whether the pool has no more space to give to this number of mounted volumes. */
@@ -43,8 +52,8 @@ export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
 }
 
 /**
- * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already committed, for
- * example to journals that have no blocks yet.
+ * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free
+ * space is already committed, for example to journals that have no blocks yet.
  */
 export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {
   return isNearlyFull(space, volumes) || shortfallOf(space) > 0;

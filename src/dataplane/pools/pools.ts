@@ -15,7 +15,10 @@ export interface SharedPoolKind extends PoolKind {
   has(name: string): boolean;
 }
 
-/** Which pools a list covers. `host` leaves out the shared ones, so that work on a pool of this host never waits for them. */
+/**
+ * Which pools a list covers. `host` leaves out the shared ones, so that work on a pool of this host never
+ * waits for them.
+ */
 export type PoolScope = 'all' | 'host';
 
 /** Returns the smallest scope that covers a pool. */
@@ -27,8 +30,8 @@ export function scopeOf(pool: Pool): PoolScope {
 export interface Pools {
   /**
    * A name that no shared pool has stands for a directory of this host, which need not exist. That includes a
-   * shared pool whose record is missing. So ask the record of a volume, not its pool, whether it needs a fence
-   * and which host may change it (volumes/records/volume.ts).
+   * shared pool whose record is missing. So ask the record of a volume, not its pool, whether it needs a
+   * fence and which host may change it (volumes/records/volume.ts).
    */
   of(name: string): Pool;
   /** Joins the lists of all pools. Leaves out each pool that does not answer, so it never rejects. */

@@ -1,14 +1,17 @@
 /**
- * The contract for the snapshots of a pool. The pool is the only place that knows them: there is no record for each in shared
- * state. Each adapter passes test/contract/snapshots-contract.ts.
+ * The contract for the snapshots of a pool. The pool is the only place that knows them: there is no record
+ * for each in shared state. Each adapter passes test/contract/snapshots-contract.ts.
  *
  * INVARIANTS
  * - A snapshot is listed only when it is complete and on the disk. It never changes afterwards.
- * - Snapshots follow their replica: they stay while it is in the trash, and `Pool.delete` and `Pool.purge` delete them.
+ * - Snapshots follow their replica: they stay while it is in the trash, and `Pool.delete` and `Pool.purge`
+ *   delete them.
  * - A method that fails, or whose context is canceled, gives back the space that it has taken.
- * - A thick replica shares no blocks with its snapshots, clones or origin, except from `capture` to the end of `commit` or of a private copy.
+ * - A thick replica shares no blocks with its snapshots, clones or origin, except from `capture` to the end
+ *   of `commit` or of a private copy.
  * - A copy stops with `no_space` before it takes the reserve of the pool.
- * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
+ * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the
+ *   disk stops answering.
  */
 import { z } from 'zod';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
@@ -19,30 +22,33 @@ import type { Replica, ReplicaKey } from './replica.js';
 /** Keeps points in time of the replicas of a pool. */
 export interface Snapshots {
   /**
-   * True if a rollback overwrites the live data. Then it can neither be built beforehand nor exchange the data, and
-   * nothing claims the space that it takes.
+   * True if a rollback overwrites the live data. Then it can neither be built beforehand nor exchange the
+   * data, and nothing claims the space that it takes.
    */
   readonly rollsBackInPlace: boolean;
   /**
-   * Predicts what a snapshot of the replica costs now. Writes that are still in the cache of a mounted volume do not count.
+   * Predicts what a snapshot of the replica costs now. Writes that are still in the cache of a mounted volume
+   * do not count.
    * @throws what `Pool.verify` throws
    */
   estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
   /**
-   * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that needs that. The capture
-   * stays invisible until `commit`, and replaces an earlier one of the same name. A restart of the plugin discards it.
+   * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that
+   * needs that. The capture stays invisible until `commit`, and replaces an earlier one of the same name. A
+   * restart of the plugin discards it.
    * @throws what `Pool.verify` throws; `no_space`
    */
   capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
   /**
-   * Waits until the capture with the name of the label is on the disk, and makes it the newest snapshot. If the operation of the
-   * label has done that before, it returns that snapshot.
-   * @throws `conflict` if the snapshot of another operation has the name; `not_found` if there is no capture: capture again
+   * Waits until the capture with the name of the label is on the disk, and makes it the newest snapshot. If
+   * the operation of the label has done that before, it returns that snapshot.
+   * @throws `conflict` if the snapshot of another operation has the name; `not_found` if there is no capture:
+   * capture again
    */
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot>;
   /**
-   * Hands the capture with this name over to the caller, in place of `commit`. It never becomes a snapshot, and a restart of the
-   * plugin deletes it.
+   * Hands the capture with this name over to the caller, in place of `commit`. It never becomes a snapshot,
+   * and a restart of the plugin deletes it.
    * @throws `not_found` if there is no capture: capture again
    */
   keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy>;
@@ -56,45 +62,53 @@ export interface Snapshots {
   /** Deletes a snapshot. A missing one counts as deleted. The pool may get the space back later. */
   delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
   /**
-   * Returns what must be claimed (claims.ts) before `rollBack` exchanges the data with this snapshot instead of copying it (`exchangedWith`):
-   * the bytes that the replica would then share, or 0 if that is no more than now. Null if it cannot exchange them, as always in Ceph.
-   * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged. In a full Ceph, `no_space`
+   * Returns what must be claimed (claims.ts) before `rollBack` exchanges the data with this snapshot instead
+   * of copying it (`exchangedWith`): the bytes that the replica would then share, or 0 if that is no more
+   * than now. Null if it cannot exchange them, as always in Ceph.
+   * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged. In a full
+   * Ceph, `no_space`
    */
   exchangeClaim(ctx: Ctx, replica: Replica, name: string): Promise<number | null>;
   /**
-   * Builds the new data for `rollBack` beforehand, while the replica may still have a writer, so that the rollback itself is quick and
-   * needs no more space. Changes nothing that is visible. A restart of the plugin discards the result, and so does the next call.
+   * Builds the new data for `rollBack` beforehand, while the replica may still have a writer, so that the
+   * rollback itself is quick and needs no more space. Changes nothing that is visible. A restart of the
+   * plugin discards the result, and so does the next call.
    * @throws `not_found` if the snapshot is missing; `no_space`
    */
   prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
   /**
    * Destroys the present data, to make room for a rollback that need not keep it. Its snapshots stay.
-   * A shared pool must lack this: a host that is suspended before the call could destroy what others have written
-   * by the time it wakes.
+   * A shared pool must lack this: a host that is suspended before the call could destroy what others have
+   * written by the time it wakes.
    * @throws `in_use` while a device or a target has the data open
    */
   wipe?(ctx: Ctx, replica: Replica): Promise<void>;
   /** Deletes what `prepareRollBack` has built, if it is still there. */
   discardRollBack(replica: ReplicaKey): Promise<void>;
   /**
-   * Replaces the data with that of a snapshot, and keeps the replaced data as the newest snapshot. Both happen in one atomic step. The
-   * data keeps its present size. If the operation of `kept` has done that before, it changes no data.
+   * Replaces the data with that of a snapshot, and keeps the replaced data as the newest snapshot. Both
+   * happen in one atomic step. The data keeps its present size. If the operation of `kept` has done that
+   * before, it changes no data.
    * @returns the generation that the data has now
-   * @throws `in_use` while a device or a target has the data open (see `Targets.release`); `not_found` if the snapshot is missing;
-   * `conflict` if the snapshot of another operation has the name of `kept`; `no_space`
+   * @throws `in_use` while a device or a target has the data open (see `Targets.release`); `not_found` if the
+   * snapshot is missing; `conflict` if the snapshot of another operation has the name of `kept`; `no_space`
    */
   rollBack(ctx: Ctx, replica: Replica, rollback: ReplicaRollback): Promise<number>;
   /**
-   * Creates the data of a new replica from a snapshot in the same pool, in one atomic step. The data is independent of its origin.
-   * Does nothing if the replica has data already, even if the origin is gone.
-   * @throws `not_found` if the snapshot is missing; `invalid_argument` if it is larger than the replica, or in another pool; `no_space`
+   * Creates the data of a new replica from a snapshot in the same pool, in one atomic step. The data is
+   * independent of its origin. Does nothing if the replica has data already, even if the origin is gone.
+   * @throws `not_found` if the snapshot is missing; `invalid_argument` if it is larger than the replica, or
+   * in another pool; `no_space`
    */
   clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void>;
 }
 
 /** A point-in-time copy of a replica, which its owner may change. Disposing of it deletes it. */
 export interface PrivateCopy extends AsyncDisposable {
-  /** A path on the host, or a `loopFile`. Whoever has the file open can still read it after the volume was deleted. */
+  /**
+   * A path on the host, or a `loopFile`. Whoever has the file open can still read it after the volume was
+   * deleted.
+   */
   readonly file: string;
 }
 
@@ -142,7 +156,9 @@ export interface ExchangedSnapshot {
 
 /** A point in time of a replica. */
 export interface Snapshot extends SnapshotLabel {
-  /** Higher than that of each snapshot that the replica had when this one was taken, whatever the clock says. */
+  /**
+   * Higher than that of each snapshot that the replica had when this one was taken, whatever the clock says.
+   */
   readonly sequence: number;
   /** The size that the replica had. */
   readonly sizeBytes: number;
@@ -175,8 +191,8 @@ export const snapshotShape = snapshotLabelShape.extend({
 } satisfies Record<Exclude<keyof Snapshot, keyof SnapshotLabel>, z.ZodType>);
 
 /**
- * Estimates the size of the files in a snapshot. Both figures can be too high: deleted files can stay allocated, and XFS counts its
- * reserves as files.
+ * Estimates the size of the files in a snapshot. Both figures can be too high: deleted files can stay
+ * allocated, and XFS counts its reserves as files.
  */
 export function dataBytesOf({ allocatedBytes, dataBytes = Infinity }: Snapshot): number {
   return Math.min(allocatedBytes, dataBytes);
@@ -198,7 +214,10 @@ export type Progress = (doneBytes: number, totalBytes: number) => void;
 export interface ReplicaRollback {
   /** The snapshot whose data the replica gets. */
   readonly name: string;
-  /** The label for the data that is replaced. With `exchangedWith`, the snapshot itself becomes the data, in the same atomic step. */
+  /**
+   * The label for the data that is replaced. With `exchangedWith`, the snapshot itself becomes the data, in
+   * the same atomic step.
+   */
   readonly kept: SnapshotLabel;
   /**
    * Rejects unless the operation still holds the volume. In a shared pool, other hosts may have continued

@@ -1,15 +1,17 @@
 /**
- * The contract for moving a replica with its snapshots into another pool, of this host or of another one. The receiver pulls, in
- * passes. Each pass compares all data, and transfers only the blocks that differ. So the first pass, its repetition after a crash, and the
- * last pass are the same call. Each adapter passes test/contract/transfers-contract.ts.
+ * The contract for moving a replica with its snapshots into another pool, of this host or of another one. The
+ * receiver pulls, in passes. Each pass compares all data, and transfers only the blocks that differ. So the
+ * first pass, its repetition after a crash, and the last pass are the same call. Each adapter passes
+ * test/contract/transfers-contract.ts.
  *
  * INVARIANTS
  * - A transfer never changes its source.
- * - What a pool has received is invisible to the rest of `Pool` until `adopt`. It survives crashes, and stays until `adopt`,
- *   `discard` or `Pool.delete`.
+ * - What a pool has received is invisible to the rest of `Pool` until `adopt`. It survives crashes, and stays
+ *   until `adopt`, `discard` or `Pool.delete`.
  * - When a pass resolves, the disk has all data, and the data was read back from there.
  * - A pass stops with `no_space` before it takes the reserve of the pool.
- * - A pass may take any time while it makes progress. It ends with its context, or with `unavailable` if a disk stops answering.
+ * - A pass may take any time while it makes progress. It ends with its context, or with `unavailable` if a
+ *   disk stops answering.
  */
 import type { Duplex } from 'node:stream';
 import type { Ctx } from '../../context.js';
@@ -26,10 +28,11 @@ export interface Transfers {
    */
   offer(ctx: Ctx, replica: Replica): Promise<Offer>;
   /**
-   * Opens the connection on which a receiver gets one part of an offer. Only the receiving pool understands its bytes. It ends
-   * with the context.
-   * @throws what `Pool.verify` throws; `not_found` if the snapshot is missing; for the live data in the last pass, `in_use` while a
-   * device or a target has it open (see `Targets.release`), and `conflict` if it has changed its size or generation since the offer
+   * Opens the connection on which a receiver gets one part of an offer. Only the receiving pool understands
+   * its bytes. It ends with the context.
+   * @throws what `Pool.verify` throws; `not_found` if the snapshot is missing; for the live data in the last
+   * pass, `in_use` while a device or a target has it open (see `Targets.release`), and `conflict` if it has
+   * changed its size or generation since the offer
    */
   send(ctx: Ctx, replica: Replica, part: Part): Promise<Duplex>;
   /**
@@ -39,16 +42,20 @@ export interface Transfers {
   spaceFor(destination: TransferDestination, offer: Offer): Promise<ClaimedBytes>;
   /**
    * Runs one pass. However this call ends, a later one continues with the data that has arrived.
-   * @throws what `send` throws; `no_space`; `conflict` if the pool has data of the volume already, also in its trash;
-   * `invalid_argument` if the pool cannot store a replica of that size
+   * @throws what `send` throws; `no_space`; `conflict` if the pool has data of the volume already, also in
+   * its trash; `invalid_argument` if the pool cannot store a replica of that size
    */
   receive(ctx: Ctx, destination: TransferDestination, pass: Pass): Promise<Received>;
   /**
    * Makes the received data and snapshots the replica of this pool. Does nothing if it has done that before.
-   * @throws `not_found` unless the latest pass was a last pass, and has resolved; `conflict` if other data has taken its place
+   * @throws `not_found` unless the latest pass was a last pass, and has resolved; `conflict` if other data
+   * has taken its place
    */
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void>;
-  /** Deletes what the pool has received, if anything. Never deletes what `adopt` has made visible. End the pass first. */
+  /**
+   * Deletes what the pool has received, if anything. Never deletes what `adopt` has made visible. End the
+   * pass first.
+   */
   discard(destination: ReplicaKey): Promise<void>;
 }
 
@@ -71,7 +78,10 @@ export interface Part {
   readonly snapshot?: string | undefined;
   /** As in the offer. */
   readonly sizeBytes: number;
-  /** Only for the live data in the last pass: the generation of the offer. Writers are kept away while the data is read. */
+  /**
+   * Only for the live data in the last pass: the generation of the offer. Writers are kept away while the
+   * data is read.
+   */
   readonly finalGeneration?: number | undefined;
 }
 
@@ -80,8 +90,8 @@ export interface Pass {
   /** Calls `send` of the pool with the data. */
   readonly connect: (ctx: Ctx, part: Part) => Promise<Duplex>;
   /**
-   * False: the source may have a writer, so the received data may be inconsistent. True: the source must have none, and the
-   * caller must keep new ones away for good, from before this pass.
+   * False: the source may have a writer, so the received data may be inconsistent. True: the source must have
+   * none, and the caller must keep new ones away for good, from before this pass.
    */
   readonly isLast: boolean;
   /** Counts the bytes that were compared, whether they were transferred or not. */

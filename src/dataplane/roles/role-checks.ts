@@ -1,4 +1,7 @@
-/** Compares the role containers of this host with what the Docker engine knows of them, and with the current image. */
+/**
+ * Compares the role containers of this host with what the Docker engine knows of them, and with the current
+ * image.
+ */
 import { stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
@@ -16,16 +19,20 @@ export interface ForgottenWatchDeps {
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
 }
 
-/** How long a role must be forgotten before it is marked: on a busy host, the engine reports a started container seconds late. */
+/**
+ * How long a role must be forgotten before it is marked: on a busy host, the engine reports a started
+ * container seconds late.
+ */
 const SURE_MS = 10_000;
 
 /**
- * Returns a check for "forgotten" roles: they run, but the Docker engine reports their containers as exited or missing, so `docker
- * stop`, `docker kill` and `docker restart` do not reach them. Docker 20.10 does this if it fails to signal a container that is
- * just exiting, and that was restarted before the engine checks it again.
+ * Returns a check for "forgotten" roles: they run, but the Docker engine reports their containers as exited
+ * or missing, so `docker stop`, `docker kill` and `docker restart` do not reach them. Docker 20.10 does this
+ * if it fails to signal a container that is just exiting, and that was restarted before the engine checks it
+ * again.
  *
- * The plugin recreates the roles that the check marks, when that is safe. The check throws `in_use` if one of them has a device:
- * recreating it would lose the last writes of its users.
+ * The plugin recreates the roles that the check marks, when that is safe. The check throws `in_use` if one of
+ * them has a device: recreating it would lose the last writes of its users.
  */
 export function createForgottenWatch(
   deps: ForgottenWatchDeps,
@@ -69,9 +76,9 @@ async function findForgotten(ctx: Ctx, { engine, roles }: ForgottenWatchDeps) {
 }
 
 /**
- * Removes containers whose spec directory is missing. They cannot start, but the Docker engine would try it at each start. One
- * remains if the engine finished creating it after the plugin was killed and the volume was removed, or if a restored state
- * directory does not contain its volume.
+ * Removes containers whose spec directory is missing. They cannot start, but the Docker engine would try it
+ * at each start. One remains if the engine finished creating it after the plugin was killed and the volume
+ * was removed, or if a restored state directory does not contain its volume.
  */
 export async function removeLeftoverContainers(
   ctx: Ctx,

@@ -1,4 +1,7 @@
-/** Talks to a role over its control socket (plugin/roles/Role.pm). That also works while the Docker engine does not answer. */
+/**
+ * Talks to a role over its control socket (plugin/roles/Role.pm). That also works while the Docker engine
+ * does not answer.
+ */
 import type net from 'node:net';
 import path from 'node:path';
 import { z } from 'zod';
@@ -18,8 +21,8 @@ const reportedStatus = z.looseObject({
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
   /**
-   * Identifies the errors that the plugin handles: `port_taken`, `same_node_id`, `later_epoch`, `file_missing`, or `file_changed` if a target's file is not as it
-   * was when its initiator last used it.
+   * Identifies the errors that the plugin handles: `port_taken`, `same_node_id`, `later_epoch`,
+   * `file_missing`, or `file_changed` if a target's file is not as it was when its initiator last used it.
    */
   code: z.string().nullish(),
   /** Hash of the spec that the role has applied. */
@@ -35,8 +38,8 @@ const reportedStatus = z.looseObject({
   /** Target: the name under which tgtd has opened its file. */
   opened: z.string().nullish(),
   /**
-   * Target: identifies disk.img in the directory that it had at its start, as in pools/file/identity.ts. Empty: there is none, or the
-   * target serves a deleted file. Null: unknown.
+   * Target: identifies disk.img in the directory that it had at its start, as in pools/file/identity.ts.
+   * Empty: there is none, or the target serves a deleted file. Null: unknown.
    */
   file: z
     .string()
@@ -44,7 +47,10 @@ const reportedStatus = z.looseObject({
     .nullish(),
   /** Target: last change of the file that it serves, Unix time in seconds. */
   changed: z.number().nullish(),
-  /** Initiator: path of the block device, while it is usable. The plugin formats and mounts it, so it must not be a disk of the host. */
+  /**
+   * Initiator: path of the block device, while it is usable. The plugin formats and mounts it, so it must not
+   * be a disk of the host.
+   */
   device: z
     .string()
     .regex(/^\/dev\/loop\d+$/)
@@ -85,8 +91,8 @@ const END_POLL_MS = 10;
 const MAX_ANSWER_BYTES = 65_536;
 
 /**
- * Sends a command to a role over the control socket in its directory, and returns the role's status. Null if the role is not
- * running. This works without the Docker engine, which does not answer while it starts.
+ * Sends a command to a role over the control socket in its directory, and returns the role's status. Null if
+ * the role is not running. This works without the Docker engine, which does not answer while it starts.
  * @throws `deadline_exceeded` if the role runs, but is silent for `timeoutMs`
  */
 export async function askRole(
@@ -138,9 +144,10 @@ function readAnswer(socket: net.Socket, socketPath: string): Promise<string> {
 }
 
 /**
- * Stops a role over its control socket, and resolves when it has stopped. For containers that the Docker engine cannot stop.
- * @throws `deadline_exceeded` if the role is still stopping, for example because it writes its data to disk; `unavailable` if
- * it does not stop
+ * Stops a role over its control socket, and resolves when it has stopped. For containers that the Docker
+ * engine cannot stop.
+ * @throws `deadline_exceeded` if the role is still stopping, for example because it writes its data to disk;
+ * `unavailable` if it does not stop
  */
 export async function endRole(ctx: Ctx, directory: string): Promise<void> {
   try {
@@ -187,7 +194,10 @@ const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
 const BUSY_POLL_MS = 50;
 const SILENT_MS = 2000;
 
-/** Returns true if the role is in the middle of a mount or unmount. One that somebody has paused does not count. */
+/**
+ * Returns true if the role is in the middle of a mount or unmount. One that somebody has paused does not
+ * count.
+ */
 export async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> {
   const status = await askRole(withDeadline(ctx, SILENT_MS), path.dirname(socketPath), 'status').catch(
     () => null,
@@ -196,8 +206,9 @@ export async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> 
 }
 
 /**
- * Asks a role to keep a file system mounted until the release, so that the role waits for the device instead of the plugin
- * (mounts/mounter.ts). Repeats the request while the role still works for an earlier one. Returns null if the role is not running.
+ * Asks a role to keep a file system mounted until the release, so that the role waits for the device instead
+ * of the plugin (mounts/mounter.ts). Repeats the request while the role still works for an earlier one.
+ * Returns null if the role is not running.
  */
 export async function hold(
   ctx: Ctx,

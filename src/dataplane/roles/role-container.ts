@@ -1,15 +1,17 @@
 /**
- * Starts, changes and removes role containers. Each runs one part of the data plane: a target, an initiator, the keeper or an etcd member.
+ * Starts, changes and removes role containers. Each runs one part of the data plane: a target, an initiator,
+ * the keeper or an etcd member.
  *
  * INVARIANTS
- * - The spec and its secrets are on disk before the container starts, so the Docker engine can restart the container after a
- *   crash or a reboot without the plugin.
- * - If a role already runs with the requested spec, only its control socket is needed, not the engine. So mounts work while the
- *   engine starts and its API does not answer.
- * - The marker of a sleeping role is written before its container stops, and removed after a new one runs. So a role that was
- *   stopped on purpose is never reported as repaired, wherever the plugin is killed.
+ * - The spec and its secrets are on disk before the container starts, so the Docker engine can restart the
+ *   container after a crash or a reboot without the plugin.
+ * - If a role already runs with the requested spec, only its control socket is needed, not the engine. So
+ *   mounts work while the engine starts and its API does not answer.
+ * - The marker of a sleeping role is written before its container stops, and removed after a new one runs. So
+ *   a role that was stopped on purpose is never reported as repaired, wherever the plugin is killed.
  * - `specHash` is a hash of the rest of the spec. A role that reports it has applied exactly this spec.
- * - Roles of an older image read specs of this version. So a key never changes its meaning, and new settings get new keys.
+ * - Roles of an older image read specs of this version. So a key never changes its meaning, and new settings
+ *   get new keys.
  */
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -60,7 +62,10 @@ export function initiatorName(volumeId: string): string {
   return `openebs-initiator-${volumeId}`;
 }
 
-/** Returns the role and the volume in the name of a container; null for a container that belongs to no volume, such as etcd's. */
+/**
+ * Returns the role and the volume in the name of a container; null for a container that belongs to no volume,
+ * such as etcd's.
+ */
 export function parseRoleName(name: string): { role: 'initiator' | 'target'; volumeId: string } | null {
   const [, role, volumeId] = /^openebs-(initiator|target)-(.+)$/.exec(name) ?? [];
   if (volumeId === undefined) return null;
@@ -75,7 +80,9 @@ export interface RoleContainer {
 
 type Work = () => Promise<void>;
 
-/** Called after the plugin has recreated a container that should have been running. Its start can still fail. */
+/**
+ * Called after the plugin has recreated a container that should have been running. Its start can still fail.
+ */
 export type OnRepair = (container: OwnContainerSpec, what: string) => void;
 
 const REPAIRS = {
@@ -96,11 +103,15 @@ const SLEEP_SECONDS = 10;
 const ERROR_GRACE_MS = 1500;
 const ENGINE_RETRY_MS = 100;
 /**
- * How long a role may be silent before it counts as stopped. A start and a `docker restart` take less time. The plugin doubles
- * this time after each start, so that it starts a role that keeps failing less and less often.
+ * How long a role may be silent before it counts as stopped. A start and a `docker restart` take less time.
+ * The plugin doubles this time after each start, so that it starts a role that keeps failing less and less
+ * often.
  */
 const GONE_MS = 2000;
-/** A role does not answer while it applies a spec. A target waits up to 10 s for tgtd in that time (plugin/roles/Target.pm). */
+/**
+ * A role does not answer while it applies a spec. A target waits up to 10 s for tgtd in that time
+ * (plugin/roles/Target.pm).
+ */
 const APPLY_MS = 15_000;
 
 /** The role containers of this host. */
@@ -116,7 +127,8 @@ export interface RoleContainers extends RoleObserver {
    */
   readonly updateSpec: (ctx: Ctx, wanted: RoleContainer) => Promise<void>;
   /**
-   * Like `ensure`, but recreates the container. Call it only if the role is unused, or forgotten (role-checks.ts).
+   * Like `ensure`, but recreates the container. Call it only if the role is unused, or forgotten
+   * (role-checks.ts).
    * @param between runs while there is no container
    */
   readonly recreate: (ctx: Ctx, wanted: RoleContainer, between?: Work) => Promise<RoleStatus>;
@@ -124,7 +136,8 @@ export interface RoleContainers extends RoleObserver {
   readonly sleep: (ctx: Ctx, wanted: RoleContainer, image: string) => Promise<void>;
   /**
    * Stops the role, which may drain for up to `graceSeconds`, and deletes its directory.
-   * @param cleanUp runs before the deletion, while `readRoleFile` still works. If it fails, the next removal repeats it
+   * @param cleanUp runs before the deletion, while `readRoleFile` still works. If it fails, the next removal
+   * repeats it
    */
   readonly remove: (ctx: Ctx, name: string, graceSeconds: number, cleanUp?: Work) => Promise<void>;
   /**
@@ -150,8 +163,8 @@ export function createRoleContainers(
   const directoryOf = (name: string) => paths.view(paths.container(name));
   const forgotten = new Set<string>();
   /**
-   * If the engine wrongly reports the container as exited, `removeContainer` removes the container from the engine's list, but
-   * its process continues. `endRole` then stops the process.
+   * If the engine wrongly reports the container as exited, `removeContainer` removes the container from the
+   * engine's list, but its process continues. `endRole` then stops the process.
    */
   const end = async (ctx: Ctx, name: string, graceSeconds: number): Promise<void> => {
     await failPoint('before container remove');
@@ -272,7 +285,8 @@ async function ensure(
 }
 
 /**
- * While the engine itself starts, it does not answer, but it restarts its containers. So this also watches the role's socket.
+ * While the engine itself starts, it does not answer, but it restarts its containers. So this also watches
+ * the role's socket.
  */
 async function startContainer(
   ctx: Ctx,
@@ -281,7 +295,8 @@ async function startContainer(
 ): Promise<void> {
   let ping = engine.answers(ctx);
   for (;;) {
-    // An engine that is starting accepts a call but delays the answer, so this keeps checking the role meanwhile.
+    // An engine that is starting accepts a call but delays the answer, so this keeps checking the role
+    // meanwhile.
     const isUp = await Promise.race([ping, sleep(ENGINE_RETRY_MS, ctx.signal).then(() => null)]);
     if (isUp === true) {
       await failPoint('before container run');
@@ -302,7 +317,10 @@ async function startContainer(
   }
 }
 
-/** Returns null if the role has been silent for `goneMs`, because somebody stopped it: then the caller starts it again. */
+/**
+ * Returns null if the role has been silent for `goneMs`, because somebody stopped it: then the caller starts
+ * it again.
+ */
 async function waitReady(
   ctx: Ctx,
   directory: string,
@@ -334,7 +352,10 @@ function nextCommand(status: RoleStatus | null): 'wait' | 'status' {
   return status?.state === 'starting' ? 'wait' : 'status';
 }
 
-/** Ignores errors after the caller's signal has aborted: the role's last status explains more than the aborted request. */
+/**
+ * Ignores errors after the caller's signal has aborted: the role's last status explains more than the aborted
+ * request.
+ */
 function ignoreAfterAbort({ signal }: Ctx): (reason: unknown) => null {
   return (reason) => {
     if (signal.aborted) return null;

@@ -1,6 +1,6 @@
 /**
- * The directory that a role container gets as /spec. The plugin writes the spec there, and observes the role through it. The role can
- * write to it too, so no file in it is trusted (lib/untrusted-files.ts).
+ * The directory that a role container gets as /spec. The plugin writes the spec there, and observes the role
+ * through it. The role can write to it too, so no file in it is trusted (lib/untrusted-files.ts).
  */
 import { createHash } from 'node:crypto';
 import { mkdir, readdir } from 'node:fs/promises';
@@ -14,8 +14,8 @@ import type { HostPaths } from '../host-paths.js';
 import { type RoleStatus, askRole, HASH_KEY } from './role-client.js';
 
 /**
- * The file `spec` has one setting per line; secrets are in separate files. Its last line is a checksum of the settings and the
- * secrets, to detect truncated or manually changed files.
+ * The file `spec` has one setting per line; secrets are in separate files. Its last line is a checksum of the
+ * settings and the secrets, to detect truncated or manually changed files.
  */
 export interface RoleSpec {
   readonly lines: readonly (readonly [key: string, value: string])[];
@@ -38,7 +38,8 @@ export function specHashOf(spec: RoleSpec): string {
 
 /**
  * Returns the content of the file `spec`, without its checksum.
- * @throws `internal` for control characters: the role, which runs as root, would read a value with a line break as two settings
+ * @throws `internal` for control characters: the role, which runs as root, would read a value with a line
+ * break as two settings
  */
 export function specText(spec: RoleSpec, specHash: string): string {
   const lines = [[HASH_KEY, specHash] as const, ...spec.lines];
@@ -74,8 +75,8 @@ export async function writeSpec(
 }
 
 /**
- * Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that `writeSpec`
- * replaces the spec.
+ * Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that
+ * `writeSpec` replaces the spec.
  */
 async function readSpec(directory: string): Promise<Map<string, string> | null> {
   const text = await readText(path.join(directory, 'spec'));
@@ -133,7 +134,9 @@ export interface RoleObservation {
   readonly settings: ReadonlyMap<string, string>;
   /** Null if the role is not running. */
   readonly status: RoleStatus | null;
-  /** True if the role is running, but the engine reports its container as exited or missing (role-checks.ts). */
+  /**
+   * True if the role is running, but the engine reports its container as exited or missing (role-checks.ts).
+   */
   readonly forgotten?: boolean;
 }
 
@@ -157,7 +160,8 @@ export interface RoleObserver {
 
 /**
  * Creates the observer.
- * @param forgotten the names of the roles that the engine has lost track of (role-checks.ts), which the caller keeps up to date
+ * @param forgotten the names of the roles that the engine has lost track of (role-checks.ts), which the
+ * caller keeps up to date
  */
 export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<string>): RoleObserver {
   const directoryOf = (name: string) => paths.view(paths.container(name));

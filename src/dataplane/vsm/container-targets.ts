@@ -1,4 +1,7 @@
-/** Starts, changes and removes the targets of this host. Each is a container with tgtd (plugin/roles/Target.pm). */
+/**
+ * Starts, changes and removes the targets of this host. Each is a container with tgtd
+ * (plugin/roles/Target.pm).
+ */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { type RoleContainers, targetName } from '../roles/role-container.js';
@@ -111,7 +114,10 @@ async function prepare(
   return servesInitiator(spec) ? chooseFile(paths, spec, observed) : {};
 }
 
-/** An initiator keeps the file that it has written to, whatever has happened to the backing file. A new one gets only valid data. */
+/**
+ * An initiator keeps the file that it has written to, whatever has happened to the backing file. A new one
+ * gets only valid data.
+ */
 async function chooseFile(
   paths: PoolPaths,
   spec: TargetSpec,
@@ -133,7 +139,10 @@ async function chooseFile(
   }
 }
 
-/** Call it while the target runs with this spec: its lock on the file then proves that no device uses the second name. */
+/**
+ * Call it while the target runs with this spec: its lock on the file then proves that no device uses the
+ * second name.
+ */
 async function releaseIfUnused(ctx: Ctx, paths: PoolPaths, spec: TargetSpec): Promise<void> {
   if (spec.admit !== null) return;
   await removeSecondName(paths, spec).catch((err: unknown) => {
@@ -158,7 +167,8 @@ async function recreate(
   const before = await observeTarget(ctx, options, spec);
   const backing = await identifyBacking(paths, spec);
   if (before.hasOtherFile === true && staleFiles.get(volumeId) === backing) throw otherDisk(spec);
-  // This comes first and must succeed, because only the running target knows the last write to the other file.
+  // This comes first and must succeed, because only the running target knows the last write to the other
+  // file.
   if (before.hasOtherFile === true) await markIfOlderDisk(paths, spec, before);
   // Its initiator may have written to the other file.
   const rejectLast = async () => {
@@ -196,7 +206,8 @@ async function markIfOlderDisk(
   const { admitted, changed, file } = before.status ?? {};
   const isServing = typeof admitted === 'string';
   if (!isServing && spec.admit?.chapUser !== before.lastAccount) return;
-  // A target that admits nobody may have started with a copy, so its own file says nothing about the last write.
+  // A target that admits nobody may have started with a copy, so its own file says nothing about the last
+  // write.
   const recorded = isServing ? undefined : before.served.use;
   const last = recorded ?? { inode: inodeOf(file), changedAt: changed ?? undefined };
   if (!(await hasLastWrite(paths, spec, last))) await markOutdated(paths, spec, file ?? '');
@@ -213,8 +224,9 @@ function otherDisk({ pool, volume }: TargetSpec): AppError {
 }
 
 /**
- * Cached records may describe an earlier attachment than the target's spec. Applying them would admit a host that has lost the
- * volume to another one. So they must not have a lower epoch, except after etcd was restored from a state backup.
+ * Cached records may describe an earlier attachment than the target's spec. Applying them would admit a host
+ * that has lost the volume to another one. So they must not have a lower epoch, except after etcd was
+ * restored from a state backup.
  */
 async function rejectOlderEpoch(
   roles: RoleContainers,

@@ -1,6 +1,7 @@
 /**
- * The keeper is one container that waits for disks in place of the plugin (plugin/roles/Keeper.pm). It starts with the first volume
- * that a host stores, and always runs from then on. mounts/mounter.ts says why the plugin must not wait.
+ * The keeper is one container that waits for disks in place of the plugin (plugin/roles/Keeper.pm). It starts
+ * with the first volume that a host stores, and always runs from then on. mounts/mounter.ts says why the
+ * plugin must not wait.
  */
 import type { Ctx } from '../../context.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -37,7 +38,10 @@ export class Keeper {
     this.#options = options;
   }
 
-  /** Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's signal aborts. */
+  /**
+   * Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's
+   * signal aborts.
+   */
   start(ctx: Ctx): Promise<void> {
     return this.#locks.run(KEEPER_NAME, ctx.signal, async () => {
       if (performance.now() - this.#failedAt < RETRY_MS) return;

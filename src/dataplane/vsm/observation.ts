@@ -118,10 +118,12 @@ export function matchesSpec(
 
 /**
  * Decides when the container of a target may be recreated.
- * - at once: the container is forgotten (role-checks.ts), and the backing file exists, so a new target can serve it. Or the target
- *   has another file than the pool. If its initiator has written to that file, the new target rejects it.
+ * - at once: the container is forgotten (role-checks.ts), and the backing file exists, so a new target can
+ *   serve it. Or the target has another file than the pool. If its initiator has written to that file, the
+ *   new target rejects it.
  * - when unused: the container runs an image of another plugin version, and no initiator is logged in.
- * - no: also while its initiator uses a file that somebody has deleted, because only this target has that data.
+ * - no: also while its initiator uses a file that somebody has deleted, because only this target has that
+ *   data.
  */
 export function canRecreate(observed: TargetObservation, image: string): CanRecreate {
   const { status, forgotten, backingBytes, hasOtherFile } = observed;

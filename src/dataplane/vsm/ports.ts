@@ -9,8 +9,9 @@ export interface PortRange {
 }
 
 /**
- * Finds a port of the range that no program listens on, and that no volume of this host has in its record (`taken`). Another
- * program may still take the port before tgtd binds it: then the target reports a conflict, and the caller tries another port.
+ * Finds a port of the range that no program listens on, and that no volume of this host has in its record
+ * (`taken`). Another program may still take the port before tgtd binds it: then the target reports a
+ * conflict, and the caller tries another port.
  * @throws `no_space` if no port is free, `unavailable` if this host does not have the address
  */
 export async function findFreePort(

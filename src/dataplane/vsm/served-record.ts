@@ -54,13 +54,19 @@ function useOf(inode?: string, changed = '-', birth = '-'): LastUse | undefined 
   };
 }
 
-/** Returns when tgtd last served its initiator, as Unix time in seconds. It touches this file regularly (plugin/roles/writer.c). */
+/**
+ * Returns when tgtd last served its initiator, as Unix time in seconds. It touches this file regularly
+ * (plugin/roles/writer.c).
+ */
 export async function readServedAt(paths: HostPaths, volumeId: string): Promise<number | undefined> {
   const found = await lstat(fileOf(paths, volumeId, 'writer')).catch(() => null);
   return found === null ? undefined : Math.floor(found.mtimeMs / 1000);
 }
 
-/** Makes the target reject this account for good. Writes in place, because a full disk has no space for a new file. */
+/**
+ * Makes the target reject this account for good. Writes in place, because a full disk has no space for a new
+ * file.
+ */
 export async function recordLost(paths: HostPaths, volumeId: string, account: string): Promise<void> {
   await using handle = await openUntrusted(fileOf(paths, volumeId, 'served'), constants.O_WRONLY);
   await handle.writeFile(`${account} lost\n`);

@@ -26,7 +26,10 @@ export interface TargetOptions {
 export interface ServedFile {
   /** Its name in the directory of the replica. Without it, the backing file. */
   readonly name?: string | undefined;
-  /** For a new initiator: identifies the file that the plugin has checked. The target may still have an earlier directory or disk. */
+  /**
+   * For a new initiator: identifies the file that the plugin has checked. The target may still have an
+   * earlier directory or disk.
+   */
   readonly identity?: string | undefined;
   /**
    * Why the initiator gets no file. The spec still names the initiator, because the spec is also this host's

@@ -211,7 +211,9 @@ export class HostPopulator implements Populator {
     await replicas.replace(ctx, rollback, ignoreProgress);
   }
 
-  /** Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files. */
+  /**
+   * Deletes the snapshot of the former data, which the volume has again, and that of the incomplete files.
+   */
   async #deleteSnapshots(ctx: Ctx, population: Population): Promise<void> {
     const { pools, records, snapshotSpace, snapshotChanges } = this.#deps;
     const volume = records.volume(population.volume);

@@ -1,4 +1,7 @@
-/** Makes a kind of operation that populates one volume, new or existing. It runs on the host that stores the volume. */
+/**
+ * Makes a kind of operation that populates one volume, new or existing. It runs on the host that stores the
+ * volume.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -40,7 +43,10 @@ const targetShape = z.union([
 export interface PopulatingRequest<Source> {
   readonly volume: string;
   readonly target: z.infer<typeof targetShape>;
-  /** Says where the files come from. It must not contain secrets, nor a path of the host: any host can ask for it. */
+  /**
+   * Says where the files come from. It must not contain secrets, nor a path of the host: any host can ask for
+   * it.
+   */
   readonly source: Source;
 }
 
@@ -54,7 +60,10 @@ export interface PopulatingDefinition<Source> {
   readonly source: z.ZodType<Source>;
   /** The name of the step that calls `populate`, such as `restoring the files`. */
   readonly step: string;
-  /** Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of them. */
+  /**
+   * Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of
+   * them.
+   */
   populate(ctx: Ctx, operation: RunningPopulation<Source>, directory: string): Promise<void>;
   /** Checks for failures early, before the containers of an existing volume are stopped. */
   check?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void>;
@@ -67,8 +76,10 @@ export interface PopulatingDefinition<Source> {
 /** A kind of operation that populates a volume. */
 export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<Source>, Checkpoint> {
   /**
-   * Begins the operation, from any host. It finds most reasons for a failure first. If the same request is running, it returns that.
-   * @throws what `Populator.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume and may not be restarted
+   * Begins the operation, from any host. It finds most reasons for a failure first. If the same request is
+   * running, it returns that.
+   * @throws what `Populator.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume
+   * and may not be restarted
    */
   begin(ctx: Ctx, request: PopulatingRequest<Source>): Promise<OperationRecord>;
 }

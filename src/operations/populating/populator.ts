@@ -1,10 +1,12 @@
 /**
- * The contract for operations that write files into a volume, such as a restore or an import. populating-kind.ts makes a whole kind of
- * operation of it; an operation with other steps calls it directly.
+ * The contract for operations that write files into a volume, such as a restore or an import.
+ * populating-kind.ts makes a whole kind of operation of it; an operation with other steps calls it directly.
  *
  * GUARANTEES
- * - From `create` or `reuse` until `complete`, no container can mount the volume, on any host, and whatever crashes.
- * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which must stay the same.
+ * - From `create` or `reuse` until `complete`, no container can mount the volume, on any host, and whatever
+ *   crashes.
+ * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which
+ *   must stay the same.
  */
 import type { Ctx } from '../../context.js';
 import { hasCode, isTemporary } from '../../errors.js';
@@ -63,7 +65,10 @@ export interface Populator {
   ): Promise<Result>;
   /** Lets containers use the volume. Call it at or after the point of no return. */
   complete(ctx: Ctx, population: Population): Promise<void>;
-  /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. Its caller retries on `mayAbandonLater`. */
+  /**
+   * Deletes a new volume for good, and gives a reused one its former data back. Changes no data after
+   * `complete`. Its caller retries on `mayAbandonLater`.
+   */
   abandon(ctx: Ctx, population: Population): Promise<void>;
 }
 

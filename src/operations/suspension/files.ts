@@ -1,4 +1,6 @@
-/** The record of a suspension. It has the secrets of its containers, so it is a file that only root can read. */
+/**
+ * The record of a suspension. It has the secrets of its containers, so it is a file that only root can read.
+ */
 import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';

@@ -75,8 +75,8 @@ export class OperationContainers {
   }
 
   /**
-   * Stops the running users of reserved volumes on any host. They keep their restart policies, because the hold of
-   * the volumes decides whether they can run.
+   * Stops the running users of reserved volumes on any host. They keep their restart policies, because the
+   * hold of the volumes decides whether they can run.
    * @throws `in_use` if one cannot be restarted: then it stops none
    */
   async suspendUsers(ctx: Ctx, node: string, users: Omit<UsersRequest, 'operation'>): Promise<void> {
@@ -134,7 +134,8 @@ export class OperationContainers {
   }
 
   /**
-   * Lets the containers run again on all hosts, also after a `danger`. Does not wait for a host that is unavailable.
+   * Lets the containers run again on all hosts, also after a `danger`. Does not wait for a host that is
+   * unavailable.
    * @returns a sentence for each container that does not run. The caller must tell the user
    */
   resume(ctx: Ctx): Promise<string[]> {

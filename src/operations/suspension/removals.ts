@@ -10,7 +10,9 @@ import type { DockerEvent } from '../../docker/docker-event.js';
 import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
 import { labelsOf } from '../../docker/container-labels.js';
 
-/** forgotten: the engine has only its last 256 events, and none after a restart. undecided: ask again later. */
+/**
+ * forgotten: the engine has only its last 256 events, and none after a restart. undecided: ask again later.
+ */
 export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
 
 /** A prune needs less time than this for one container. */

@@ -46,8 +46,8 @@ export async function reconnect(
 }
 
 /**
- * Starts the containers that ran, in Compose's order. Those that declare no dependencies may still have some, so
- * they start one after the other, in the order of the list.
+ * Starts the containers that ran, in Compose's order. Those that declare no dependencies may still have some,
+ * so they start one after the other, in the order of the list.
  * @param attempt gets each start, and must not reject
  */
 export async function startInOrder(

@@ -175,7 +175,10 @@ export class Suspension {
     return this.#record.containers.filter(({ state }) => state !== 'removed');
   }
 
-  /** Lets `resume` bring back these containers in place of the suspended ones, and create those that are missing. */
+  /**
+   * Lets `resume` bring back these containers in place of the suspended ones, and create those that are
+   * missing.
+   */
   async replace(
     ctx: Ctx,
     successors: readonly SavedContainer[],

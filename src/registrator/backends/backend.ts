@@ -1,8 +1,8 @@
 /**
  * A place where keys are registered: etcd or the Consul agent.
  *
- * A backend gets the wanted values and writes them. If a registration is changed or lost in the store, the backend restores it.
- * Only `settled` and `close` wait for the store. No call throws.
+ * A backend gets the wanted values and writes them. If a registration is changed or lost in the store, the
+ * backend restores it. Only `settled` and `close` wait for the store. No call throws.
  */
 import type { Log } from '../../log.js';
 import type { KeyProblem } from '../problems.js';
@@ -13,19 +13,23 @@ export interface RegistryBackend {
   /** Sets the wanted value of a key. Null removes the key. A later call replaces this one. */
   want(key: string, wanted: WantedValue | null): void;
   /**
-   * Tells the backend that all wanted values are set. It then removes what an earlier process of this owner registered and
-   * nobody wants now. May be called again with another `keep`.
+   * Tells the backend that all wanted values are set. It then removes what an earlier process of this owner
+   * registered and nobody wants now. May be called again with another `keep`.
    * @param keep true for a source (policy and object) whose keys are still unknown. Its registrations stay.
    */
   complete(keep?: (source: string) => boolean): void;
   /**
-   * Resolves when everything wanted now is written, except for keys that belong to another program or that the store rejects.
+   * Resolves when everything wanted now is written, except for keys that belong to another program or that
+   * the store rejects.
    */
   settled(): Promise<void>;
   stats(): BackendStats;
   /** The wanted values that are not registered, each with the reason. */
   problems(): KeyProblem[];
-  /** `withdraw` removes the registrations. `hand-over` keeps them for the next process. In etcd they expire if none starts. */
+  /**
+   * `withdraw` removes the registrations. `hand-over` keeps them for the next process. In etcd they expire if
+   * none starts.
+   */
   close(how: CloseMode): Promise<void>;
 }
 
@@ -75,8 +79,8 @@ export function serviceIdOf(key: string): string | null {
 }
 
 /**
- * The service to which a sidecar proxy belongs; null for any other service. Consul creates the proxy of a service with
- * Connect.SidecarService, copies its Meta, and removes both together.
+ * The service to which a sidecar proxy belongs; null for any other service. Consul creates the proxy of a
+ * service with Connect.SidecarService, copies its Meta, and removes both together.
  */
 export function proxiedBy(serviceId: string): string | null {
   return /^(.*)-sidecar-proxy$/s.exec(serviceId)?.[1] ?? null;

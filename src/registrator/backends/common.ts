@@ -1,4 +1,7 @@
-/** What the registry and all backends need: how several values of one key become one, and which keys have a problem. */
+/**
+ * What the registry and all backends need: how several values of one key become one, and which keys have a
+ * problem.
+ */
 import type { Log } from '../../log.js';
 import type { mergeRules } from '../../cluster/state/container-records.js';
 
@@ -26,8 +29,8 @@ export interface Candidate {
 }
 
 /**
- * The value of a key with these claims. It depends on nothing else, so all hosts get the same value and do not overwrite each
- * other. If the claims have different rules, `min` applies.
+ * The value of a key with these claims. It depends on nothing else, so all hosts get the same value and do
+ * not overwrite each other. If the claims have different rules, `min` applies.
  * @param claims at least one
  */
 export function mergedValue(claims: readonly Candidate[]): string {
@@ -39,9 +42,9 @@ export function mergedValue(claims: readonly Candidate[]): string {
 }
 
 /**
- * The few claims that decide the value: while they exist, it stays the same even if others are removed. These are one claim per
- * value for `union`, the claim with the smallest value for each other rule, and the oldest of all claims if one has the rule
- * `first`.
+ * The few claims that decide the value: while they exist, it stays the same even if others are removed. These
+ * are one claim per value for `union`, the claim with the smallest value for each other rule, and the oldest
+ * of all claims if one has the rule `first`.
  */
 export function decisive<C extends Candidate>(claims: readonly C[]): readonly C[] {
   const found = new Map<string, C>();

@@ -1,4 +1,7 @@
-/** What the backends for etcd and Consul have in common: the wanted values, and the loop that brings the store up to date. */
+/**
+ * What the backends for etcd and Consul have in common: the wanted values, and the loop that brings the store
+ * up to date.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { createBackoff } from '../../lib/retry.js';
@@ -19,13 +22,19 @@ const MAX_RETRY_MS = 5_000;
 const WITHDRAW_MS = 3_500;
 const REMOVE_AGAIN_MS = 200;
 
-/** Updates one group of keys at a time. After a failure, the keys are due again, and the next update decides anew what to write. */
+/**
+ * Updates one group of keys at a time. After a failure, the keys are due again, and the next update decides
+ * anew what to write.
+ */
 export abstract class StoreBackend implements RegistryBackend {
   /** Null: the key has to be removed. A key that is missing here may come from an earlier process. */
   protected readonly wanted = new Map<string, WantedValue | null>();
   /** True once every wanted value is known. */
   protected isComplete = false;
-  /** True if the registration of an earlier process stays, because it is unknown whether its source still wants it. */
+  /**
+   * True if the registration of an earlier process stays, because it is unknown whether its source still
+   * wants it.
+   */
   protected keeps: (source: string) => boolean = () => true;
   protected readonly foreign: ProblemKeys;
   protected readonly rejected: ProblemKeys;
@@ -120,8 +129,8 @@ export abstract class StoreBackend implements RegistryBackend {
   }
 
   /**
-   * Removes all registrations. It also retries removals that the store has rejected, because this process stops now and cannot
-   * retry them later.
+   * Removes all registrations. It also retries removals that the store has rejected, because this process
+   * stops now and cannot retry them later.
    */
   async #removeAll(signal: AbortSignal): Promise<void> {
     for (;;) {
@@ -142,7 +151,8 @@ export abstract class StoreBackend implements RegistryBackend {
   }
 
   /**
-   * True if a replica must not take this key yet, because the container that had it before the restart may not have been inspected yet.
+   * True if a replica must not take this key yet, because the container that had it before the restart may
+   * not have been inspected yet.
    */
   protected isTooEarly(key: string, formerSource: string | undefined): boolean {
     const { source, onTaken } = this.wanted.get(key) ?? {};

@@ -1,10 +1,11 @@
 /**
- * Decides which instances run. An instance is a policy with a configuration. Instances come from the settings (built-in
- * policies with their defaults), from files, and from shared state, and changes take effect within seconds. An invalid version
- * is reported and not loaded: the last valid one keeps running until a valid one replaces it, or the instance is removed.
+ * Decides which instances run. An instance is a policy with a configuration. Instances come from the settings
+ * (built-in policies with their defaults), from files, and from shared state, and changes take effect within
+ * seconds. An invalid version is reported and not loaded: the last valid one keeps running until a valid one
+ * replaces it, or the instance is removed.
  *
- * If instances have the same name, a file of this host overrides shared state, and shared state overrides the defaults. A
- * policy from a file replaces the built-in policy of the same name.
+ * If instances have the same name, a file of this host overrides shared state, and shared state overrides the
+ * defaults. A policy from a file replaces the built-in policy of the same name.
  */
 import type { BuiltInName } from '../../config/values.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -59,7 +60,10 @@ export interface PolicyStatus {
 const POLL_MS = 2_000;
 /** Number of polls between two attempts to load policies that failed for a temporary reason. */
 const RETRY_POLLS = 8;
-/** After this time the policies start without shared state, so that an unavailable etcd does not delay services at Consul. */
+/**
+ * After this time the policies start without shared state, so that an unavailable etcd does not delay
+ * services at Consul.
+ */
 const STATE_WAIT_MS = 10_000;
 
 interface RunningInstance extends FoundText {
@@ -83,14 +87,17 @@ type LoadProblems = Map<string, LoadProblem>;
 
 const EMPTY_CONFIG = '{}';
 
-/** Watches the files and shared state, and keeps the instances in `evaluation` equal to those that they define. */
+/**
+ * Watches the files and shared state, and keeps the instances in `evaluation` equal to those that they
+ * define.
+ */
 export class PolicyLibrary {
   readonly #options: PolicyLibraryOptions;
   readonly #closing = new AbortController();
   readonly #loaded = Promise.withResolvers<undefined>();
   /**
-   * Resolves when each policy that existed at the start is either running or known to be invalid. Waits at most 10 s for shared
-   * state.
+   * Resolves when each policy that existed at the start is either running or known to be invalid. Waits at
+   * most 10 s for shared state.
    */
   readonly loaded = this.#loaded.promise;
   readonly #loadedWithState = Promise.withResolvers<undefined>();
@@ -107,7 +114,10 @@ export class PolicyLibrary {
   readonly #instancesInState = new Map<string, FoundText>();
   #files: PolicyFiles = { modules: new Map(), instances: new Map(), problems: new Map() };
   #stateIsKnown: boolean;
-  /** True if a policy could not be loaded for a reason other than its own mistake, so that a retry may succeed. */
+  /**
+   * True if a policy could not be loaded for a reason other than its own mistake, so that a retry may
+   * succeed.
+   */
   #needsRetry = false;
   readonly #watch: Watch | undefined;
   /** The end of the queue of changes. The first change waits for the files and for shared state. */
@@ -131,8 +141,9 @@ export class PolicyLibrary {
   }
 
   /**
-   * True if the instance exists but has not run since the registrator started, because the instance or its policy is invalid.
-   * Nobody knows what the instance would register, so its registrations from before the restart must stay.
+   * True if the instance exists but has not run since the registrator started, because the instance or its
+   * policy is invalid. Nobody knows what the instance would register, so its registrations from before the
+   * restart must stay.
    */
   hasNeverRun(instance: string): boolean {
     if (this.#running.has(instance)) return false;
@@ -243,13 +254,17 @@ export class PolicyLibrary {
       } catch (reason) {
         problems.set(from, loadProblemOf(from, reason));
         this.#needsRetry ||= hasCode(reason, 'unavailable');
-        // No valid version exists. The empty text differs from the file's, so the next change loads the file again.
+        // No valid version exists. The empty text differs from the file's, so the next change loads the file
+        // again.
         if (!before) this.#modules.set(name, { text: '', from, policy: null });
       }
     }
   }
 
-  /** Finds the policy of an instance: that of a file, or else the built-in one. `invalid` means that its file was never valid. */
+  /**
+   * Finds the policy of an instance: that of a file, or else the built-in one. `invalid` means that its file
+   * was never valid.
+   */
   #policyOf(instance: string): PolicyDefinition | 'invalid' | 'missing' {
     const [name = ''] = instance.split('/');
     const module = this.#modules.get(name);
@@ -282,7 +297,8 @@ export class PolicyLibrary {
   }
 
   /**
-   * Starts the instance, or replaces the running one. Returns false if it runs already with this policy and configuration.
+   * Starts the instance, or replaces the running one. Returns false if it runs already with this policy and
+   * configuration.
    * @throws AppError `invalid_argument` if the policy or the configuration is invalid
    */
   #startInstance(name: string, found: FoundText): boolean {

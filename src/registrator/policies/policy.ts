@@ -1,4 +1,7 @@
-/** The contract of policies, built-in or written by users: for each kind of object, a function that returns keys and values. */
+/**
+ * The contract of policies, built-in or written by users: for each kind of object, a function that returns
+ * keys and values.
+ */
 import type { z } from 'zod';
 import { imageIdOf, type Inspected, type ObjectKind } from '../../docker/objects.js';
 import { AppError } from '../../errors.js';
@@ -37,7 +40,8 @@ export interface Remarks {
   /**
    * Sets a fallback for a key that several replicas may want. The oldest container gets the key.
    * @param other returns the key and the value for each of the other containers
-   * @param isFinal if true, the first container to register gets the key, and no container changes its key while it is registered
+   * @param isFinal if true, the first container to register gets the key, and no container changes its key
+   * while it is registered
    */
   ifTaken(key: string, other: () => readonly [key: string, value: unknown], isFinal?: boolean): void;
 }
@@ -50,12 +54,14 @@ export const isMergeRule = (value: unknown): value is MergeRule => mergeRules.so
 const MAX_KEY_CHARS = 1024;
 /** etcd accepts requests of up to 1.5 MiB, and one transaction has many values. */
 const MAX_VALUE_CHARS = 65_536;
-/** Policies may write only to these prefixes below `keys.root`. All others contain the plugin's own records. */
+/**
+ * Policies may write only to these prefixes below `keys.root`. All others contain the plugin's own records.
+ */
 const WRITABLE = [keys.objects, keys.services, keys.vsms, keys.routes];
 
 /**
- * Checks a policy's result, and returns it as keys with values. Text is stored as it is, and other values as JSON. A key
- * whose value is null is left out.
+ * Checks a policy's result, and returns it as keys with values. Text is stored as it is, and other values as
+ * JSON. A key whose value is null is left out.
  * @throws AppError `invalid_argument` that names what is not allowed
  */
 export function keysOf(result: unknown, maxKeys = Infinity): ReadonlyMap<string, string> {
@@ -120,8 +126,8 @@ export function invalidArgument(text: string): AppError {
 }
 
 /**
- * The input of a policy: the engine's inspection of an object, and the fields that most policies need, in the same form for all
- * engine versions. Policies of users depend on these names: docs/registrator.md.
+ * The input of a policy: the engine's inspection of an object, and the fields that most policies need, in the
+ * same form for all engine versions. Policies of users depend on these names: docs/registrator.md.
  */
 export interface Subject {
   readonly kind: ObjectKind;
@@ -261,7 +267,10 @@ function portsOf(inspect: Inspected): PortOfSubject[] {
     .toSorted((a, b) => a.port - b.port || (a.protocol < b.protocol ? -1 : 1));
 }
 
-/** A method type, so that a function for one type of configuration is also one for any: `createInstance` checks the value. */
+/**
+ * A method type, so that a function for one type of configuration is also one for any: `createInstance`
+ * checks the value.
+ */
 type PolicyFunction<Config> = {
   call(subject: Subject, config: Config, remarks: Remarks, instance: string): unknown;
 }['call'];
@@ -272,7 +281,10 @@ export interface PolicyDefinition<Config = unknown> {
   readonly config: z.ZodType<Config>;
   /** False: one instance of the policy runs without a configuration file. */
   readonly takesConfig?: boolean;
-  /** The options that let commands run on this host. Shared state cannot turn them on, because other hosts write it. */
+  /**
+   * The options that let commands run on this host. Shared state cannot turn them on, because other hosts
+   * write it.
+   */
   readonly localOptions?: readonly string[];
   readonly merge?: MergeRule;
   readonly overwrite?: boolean;

@@ -1,9 +1,9 @@
 /**
  * The thread that runs the policies of users. sandbox.ts starts it and sends the requests.
  *
- * Each policy is a module in its own JavaScript engine (QuickJS, compiled to WebAssembly). It can use only the language: no
- * files, network, timers, clock or random numbers. Memory and time of each call are limited. A policy that changes its globals
- * or breaks its engine does not affect the others.
+ * Each policy is a module in its own JavaScript engine (QuickJS, compiled to WebAssembly). It can use only
+ * the language: no files, network, timers, clock or random numbers. Memory and time of each call are limited.
+ * A policy that changes its globals or breaks its engine does not affect the others.
  *
  * INVARIANT: this file imports only packages and types, because the thread loads it as a single file.
  */
@@ -67,8 +67,9 @@ declare const WebAssembly: {
 const MEMORY_BYTES = 16 * 1024 * 1024;
 const ALL_MEMORY_BYTES = 128 * 1024 * 1024;
 /**
- * The memory cannot grow beyond this size. QuickJS checks the limit above only every few thousand steps, in which a policy could
- * allocate gigabytes. The margin exceeds the largest allocation, so the thread always counts as full before one fails.
+ * The memory cannot grow beyond this size. QuickJS checks the limit above only every few thousand steps, in
+ * which a policy could allocate gigabytes. The margin exceeds the largest allocation, so the thread always
+ * counts as full before one fails.
  */
 const MAX_MEMORY_BYTES = ALL_MEMORY_BYTES + 2 * MEMORY_BYTES;
 /** The size that this build of QuickJS requires at its start. */
@@ -86,9 +87,9 @@ const OUT_OF_MEMORY = 'InternalError: out of memory';
 const OWN_FILE = '<sandbox>';
 
 /**
- * Removes the clock and random numbers, so that the same object gives the same keys on every host, at any time. Returns the
- * function that calls the policy. That function refuses objects such as a promise or a Map: as JSON they are `{}`, which would
- * remove the registrations of the policy.
+ * Removes the clock and random numbers, so that the same object gives the same keys on every host, at any
+ * time. Returns the function that calls the policy. That function refuses objects such as a promise or a Map:
+ * as JSON they are `{}`, which would remove the registrations of the policy.
  */
 const PRELUDE = `
   delete globalThis.Date;
@@ -144,7 +145,8 @@ async function answer({ module, call, limits }: SandboxRequest): Promise<Sandbox
     loaded.set(name, policy);
     return { ok: call ? run(policy, call, limits.runMs) : policy.described };
   } catch (reason) {
-    // Without memory, QuickJS can fail in any way. sandbox.ts reports this answer only if the policy alone has filled a new thread.
+    // Without memory, QuickJS can fail in any way. sandbox.ts reports this answer only if the policy alone
+    // has filled a new thread.
     if (isFull()) return tooMuchMemory(ALL_MEMORY_BYTES);
     if (reason instanceof PolicyError) {
       // The policy's variables may use up its memory, so the next call loads it again.
@@ -242,8 +244,9 @@ function dispose({ runtime, context, handles }: Pick<Loaded, 'runtime' | 'contex
 }
 
 /**
- * Limits the CPU time of a call, because a limit by the clock would stop fast policies on a busy or suspended host. Once a call
- * has used a tenth of this limit, the clock limits it too, so that it ends before sandbox.ts considers the thread stuck.
+ * Limits the CPU time of a call, because a limit by the clock would stop fast policies on a busy or suspended
+ * host. Once a call has used a tenth of this limit, the clock limits it too, so that it ends before
+ * sandbox.ts considers the thread stuck.
  */
 function limit(runtime: QuickJSRuntime, limitMs: number): void {
   const [startMs, usedBefore] = [performance.now(), usedMs()];
@@ -269,8 +272,8 @@ function valueOf(context: QuickJSContext, outcome: Outcome): QuickJSHandle {
 }
 
 /**
- * The error that the policy threw, with its line. Does not use `context.dump`, which parses a text of the policy as JSON: that can
- * overflow the heap of this thread, and V8 then ends the whole process.
+ * The error that the policy threw, with its line. Does not use `context.dump`, which parses a text of the
+ * policy as JSON: that can overflow the heap of this thread, and V8 then ends the whole process.
  */
 function messageOf(context: QuickJSContext, thrown: QuickJSHandle): string {
   const shortText = (value: QuickJSHandle) => context.getString(value).slice(0, MAX_ERROR_CHARS);

@@ -1,6 +1,7 @@
 /**
- * Runs the policies of users isolated from the plugin: in a separate thread (sandbox-worker.ts), each in its own JavaScript
- * engine, with limits for time and memory. A thread that does not answer is stopped. The next call starts a new one.
+ * Runs the policies of users isolated from the plugin: in a separate thread (sandbox-worker.ts), each in its
+ * own JavaScript engine, with limits for time and memory. A thread that does not answer is stopped. The next
+ * call starts a new one.
  */
 import { existsSync } from 'node:fs';
 import { once } from 'node:events';
@@ -29,13 +30,16 @@ const EMPTY_MODULE: PolicyModule = { file: '', source: '' };
 
 /**
  * Runs the policies of users in a thread of their own.
- * @throws AppError `unavailable` in all calls if the thread has ended or cannot be started; a retry may succeed
+ * @throws AppError `unavailable` in all calls if the thread has ended or cannot be started; a retry may
+ * succeed
  */
 export class Sandbox {
   readonly #limits: typeof LIMITS;
   readonly #closing = new AbortController();
   #worker: Worker | null = null;
-  /** Calls run one after the other, so that the time limit of a policy does not include the calls of others. */
+  /**
+   * Calls run one after the other, so that the time limit of a policy does not include the calls of others.
+   */
   #queue: Promise<unknown> = Promise.resolve();
 
   constructor(limits: Partial<typeof LIMITS> = {}) {
@@ -52,7 +56,8 @@ export class Sandbox {
 
   /**
    * Calls the module's function `kind`, and returns its result. `input` is JSON: `[object, config]`.
-   * @throws AppError `invalid_argument` with the error that the function threw; `deadline_exceeded` if it took too long
+   * @throws AppError `invalid_argument` with the error that the function threw; `deadline_exceeded` if it
+   * took too long
    */
   async run(module: PolicyModule, kind: string, input: string): Promise<unknown> {
     const text = await this.#ask({ module, call: { kind, input }, limits: this.#limits });
@@ -74,8 +79,8 @@ export class Sandbox {
   async #ask(request: SandboxRequest): Promise<string> {
     const call = this.#queue.then(async () => {
       const answer = await this.#answerOf(request);
-      // Other policies may have used up the memory of the thread, so the call is repeated in a new one. That includes a call with a
-      // result: the policy may have caught the error of an allocation.
+      // Other policies may have used up the memory of the thread, so the call is repeated in a new one. That
+      // includes a call with a result: the policy may have caught the error of an allocation.
       return answer.isFull === true ? this.#answerOf(request) : answer;
     });
     this.#queue = call.catch(() => undefined);

@@ -5,7 +5,8 @@
  *     NAME.json            the configuration of the instance NAME of policy NAME
  *     NAME/INSTANCE.json   the configuration of the instance INSTANCE of policy NAME
  *
- * A missing directory counts as empty. While the directory cannot be read, the loaded policies stay as they are.
+ * A missing directory counts as empty. While the directory cannot be read, the loaded policies stay as they
+ * are.
  */
 import { readdir, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -71,7 +72,10 @@ export function createPolicyDirectory(directory: string, shown = directory): Pol
   };
 }
 
-/** Files in subdirectories come before those in the directory itself: of two files for one instance, the last one counts. */
+/**
+ * Files in subdirectories come before those in the directory itself: of two files for one instance, the last
+ * one counts.
+ */
 async function listFiles(directory: string): Promise<string[]> {
   const top = await namesIn(directory);
   const inside = await Promise.all(
@@ -88,7 +92,9 @@ async function namesIn(directory: string): Promise<string[]> {
   return all.filter((name) => !name.startsWith('.')).toSorted();
 }
 
-/** The result of the operation, or `otherwise` if the file does not exist, or was removed since it was listed. */
+/**
+ * The result of the operation, or `otherwise` if the file does not exist, or was removed since it was listed.
+ */
 async function orIfAbsent<T, A>(operation: Promise<T>, otherwise: A): Promise<T | A> {
   try {
     return await operation;
@@ -128,7 +134,10 @@ async function readAll(directory: string, shown: string): Promise<PolicyFiles> {
 
 type Place = { readonly module: string } | { readonly policy: string; readonly instance: string };
 
-/** Returns null for a file that is neither a policy nor a configuration, for example a backup file of an editor. */
+/**
+ * Returns null for a file that is neither a policy nor a configuration, for example a backup file of an
+ * editor.
+ */
 function placeOf(name: string): Place | null {
   const [first = '', second] = name.split('/');
   const base = second ?? first;
@@ -244,8 +253,9 @@ function refuseCostlySchema(declared: object): void {
 }
 
 /**
- * A list of types is the only place, apart from `$ref`, where the converter visits a nested schema twice: once for each repetition
- * of a name, also in a nested list. The work would grow exponentially with the depth of the schema.
+ * A list of types is the only place, apart from `$ref`, where the converter visits a nested schema twice:
+ * once for each repetition of a name, also in a nested list. The work would grow exponentially with the depth
+ * of the schema.
  */
 function mayRepeatType(types: readonly unknown[]): boolean {
   return types.some((type) => Array.isArray(type)) || new Set(types).size < types.length;

@@ -41,7 +41,8 @@ const SETTLE_MS = 5_000;
  */
 export async function dryRun(ctx: Ctx, settings: StandaloneSettings): Promise<DryRun> {
   const { state, agent } = await connectStores(settings, ctx.log);
-  // Unlike `run`, a dry run does not wait until etcd and Consul are available: these calls fail if one does not answer.
+  // Unlike `run`, a dry run does not wait until etcd and Consul are available: these calls fail if one does
+  // not answer.
   await state?.range(ctx, keys.policies);
   await agent?.services(ctx);
   const changes: Changes = new Map();
@@ -81,7 +82,9 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings): Promise<Dr
   }
 }
 
-/** Compares the recorded changes with the current values, and lists those that differ, and the foreign keys. */
+/**
+ * Compares the recorded changes with the current values, and lists those that differ, and the foreign keys.
+ */
 export async function differencesOf(
   changes: Changes,
   foreign: readonly string[],

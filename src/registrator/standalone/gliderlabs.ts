@@ -1,6 +1,6 @@
 /**
- * Translates the command line of gliderlabs/registrator, `registrator [FLAGS] BACKEND://HOST/PATH`, into settings. So users can
- * migrate by replacing only the image.
+ * Translates the command line of gliderlabs/registrator, `registrator [FLAGS] BACKEND://HOST/PATH`, into
+ * settings. So users can migrate by replacing only the image.
  */
 import { existsSync } from 'node:fs';
 import { hostname } from 'node:os';
@@ -28,8 +28,8 @@ const ADDRESS = /^(consul(?:-tls|-unix|kv|kv-unix)?|etcd|skydns2|zookeeper):(?:\
 const OLD_SOCKET = '/tmp/docker.sock';
 
 /**
- * Returns the settings that correspond to a command line of gliderlabs/registrator. Returns null if the command line
- * contains no registry address: then it is not one of gliderlabs/registrator.
+ * Returns the settings that correspond to a command line of gliderlabs/registrator. Returns null if the
+ * command line contains no registry address: then it is not one of gliderlabs/registrator.
  * @throws AppError `invalid_argument` for flags and addresses that are not supported
  */
 export function translate(args: readonly string[], env: Env) {
@@ -41,7 +41,8 @@ export function translate(args: readonly string[], env: Env) {
     settings: {
       ...settings,
       ...socketOf(env),
-      // The hostname of this container, which is the host's name with `--net host`. Empty if it is only the container's ID.
+      // The hostname of this container, which is the host's name with `--net host`. Empty if it is only the
+      // container's ID.
       HOST_NAME: /^[0-9a-f]{12}$/.test(hostname()) ? '' : hostname(),
       POLICIES: 'services',
       SERVICES: JSON.stringify({ compatible: true, scripts: true, ...layout, ...optionsOf(flags) }),
@@ -84,7 +85,10 @@ function optionsOf(flags: Flags): Record<string, unknown> {
   };
 }
 
-/** Converts seconds to a setting such as `30s`, within the allowed range. Returns an empty text for 0: the default applies. */
+/**
+ * Converts seconds to a setting such as `30s`, within the allowed range. Returns an empty text for 0: the
+ * default applies.
+ */
 function secondsOf(given: string | undefined, least: number, most: number): string {
   const seconds = Number(given ?? 0);
   return seconds > 0 ? `${String(Math.min(most, Math.max(least, Math.round(seconds))))}s` : '';
@@ -138,8 +142,8 @@ function backendOf(address: string, env: Env): Backend {
 }
 
 /**
- * Returns settings for Consul. With them, this registrator takes over the services that gliderlabs/registrator has registered:
- * both use the same IDs.
+ * Returns settings for Consul. With them, this registrator takes over the services that
+ * gliderlabs/registrator has registered: both use the same IDs.
  */
 function toConsul(address: string, more: Settings = {}): Backend {
   return {

@@ -1,4 +1,7 @@
-/** The stand-alone registrator, without the volume driver: one process, in a container or directly on a host with Node. */
+/**
+ * The stand-alone registrator, without the volume driver: one process, in a container or directly on a host
+ * with Node.
+ */
 import { once } from 'node:events';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -35,12 +38,18 @@ async function execute(line: CommandLine): Promise<number> {
   return line.flags['dry-run'] === true ? runDryRun(line, log) : run(line, log);
 }
 
-/** Tells users of other registrators, who often give the address of the registry without a flag, which flags to use. */
+/**
+ * Tells users of other registrators, who often give the address of the registry without a flag, which flags
+ * to use.
+ */
 function remedyFor(word: string): string {
   return word.includes('://') ? 'give addresses with --etcd-endpoints or --consul-address' : 'see --help';
 }
 
-/** Waits until everything is written. Otherwise the process would exit first, and a pipe takes only 64 KiB at once. */
+/**
+ * Waits until everything is written. Otherwise the process would exit first, and a pipe takes only 64 KiB at
+ * once.
+ */
 function print(text: string): Promise<number> {
   return new Promise((resolve, reject) => {
     process.stdout.write(text, (error) => {
@@ -132,7 +141,10 @@ function showKeys(found: ReadonlyMap<string, string>, format: Format): string {
   return sorted.map(([key, value]) => `${key} = ${value}\n`).join('');
 }
 
-/** Marks keys to create with `+`, to change with `~`, and to remove with `-`. `!` marks keys of other programs, which stay. */
+/**
+ * Marks keys to create with `+`, to change with `~`, and to remove with `-`. `!` marks keys of other
+ * programs, which stay.
+ */
 function showDryRun(found: DryRun, format: Format): string {
   if (format === 'json') return `${JSON.stringify(found, null, 2)}\n`;
   const changes = found.differences.map(({ key, now, then, isForeign }) => {

@@ -1,4 +1,7 @@
-/** `policy test`: shows what a policy registers for given objects. Needs neither a Docker engine nor a registry. */
+/**
+ * `policy test`: shows what a policy registers for given objects. Needs neither a Docker engine nor a
+ * registry.
+ */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type Inspected, type ObjectKind, objectKinds } from '../../docker/objects.js';

@@ -201,7 +201,10 @@ const REQUESTS_PER_SECOND = 20;
 /** Returns the running registrator, or null while it waits for the Docker engine. */
 export type Current = () => Running | null;
 
-/** Serves the metrics and the health checks. Rejects with the error of the kernel if the address is not available. */
+/**
+ * Serves the metrics and the health checks. Rejects with the error of the kernel if the address is not
+ * available.
+ */
 export async function serveHttp(
   { host, port }: { readonly host: string; readonly port: number },
   current: Current,
@@ -227,7 +230,8 @@ function obstacleOf(stats: RegistratorStats | undefined): string | undefined {
 function router(current: Current) {
   const app = express();
   app.disable('x-powered-by').disable('etag');
-  // Healthy as long as the process answers: a restart would not help if etcd, Consul or the Docker engine is unavailable.
+  // Healthy as long as the process answers: a restart would not help if etcd, Consul or the Docker engine is
+  // unavailable.
   app.get('/healthz', (_request, response) => {
     response.type('text').send('ok\n');
   });

@@ -1,4 +1,7 @@
-/** The settings of the stand-alone registrator by name, each with its default and description. `npm run docs` writes them to the table in docs/settings.md. */
+/**
+ * The settings of the stand-alone registrator by name, each with its default and description. `npm run docs`
+ * writes them to the table in docs/settings.md.
+ */
 export const settings = {
   LOG_LEVEL: ['info', 'Log level: debug, info, warn, error, fatal or silent'],
   NODE_ID: ['', 'Name of this host in the registry; empty: the ID of its Docker engine'],

@@ -1,4 +1,7 @@
-/** The settings of the stand-alone registrator. Each is a flag or an environment variable: `--log-level` is LOG_LEVEL. */
+/**
+ * The settings of the stand-alone registrator. Each is a flag or an environment variable: `--log-level` is
+ * LOG_LEVEL.
+ */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { z } from 'zod';
@@ -108,8 +111,8 @@ function endpoints(value: string): readonly string[] | undefined {
 }
 
 /**
- * Validates the options at the start. Otherwise the registrator would start without this policy, and users could easily miss
- * the mistake.
+ * Validates the options at the start. Otherwise the registrator would start without this policy, and users
+ * could easily miss the mistake.
  */
 function servicesOptions(value: string): Readonly<Record<string, unknown>> {
   const given = value === '' ? {} : parseInstance(value);
@@ -148,8 +151,8 @@ export const otherFlags = {
 } as const;
 
 /**
- * Reads the command and the settings from the arguments and the environment. A flag overrides the environment variable. An
- * empty value selects the default.
+ * Reads the command and the settings from the arguments and the environment. A flag overrides the environment
+ * variable. An empty value selects the default.
  * @throws AppError `invalid_argument` that names all invalid settings at once, or the first unknown flag
  */
 export function readCommandLine(

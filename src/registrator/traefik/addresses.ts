@@ -1,5 +1,7 @@
 /**
- * Translates addresses in labels, such as `http://gate:9091/auth`. Users write them for a Traefik on the container's network. An address that names the container itself is replaced with one that all hosts can reach. An address that works only on some hosts is reported as a problem.
+ * Translates addresses in labels, such as `http://gate:9091/auth`. Users write them for a Traefik on the
+ * container's network. An address that names the container itself is replaced with one that all hosts can
+ * reach. An address that works only on some hosts is reported as a problem.
  */
 import { isIP } from 'node:net';
 import { z } from 'zod';
@@ -36,11 +38,19 @@ export interface Translation {
   readonly text: string;
   /** Set if the address names the container, and other hosts reach the port. */
   readonly endpoint?: { readonly address: string; readonly port: number };
-  /** Set if the address names the container, but other hosts do not reach the port. The text must not be used. */
+  /**
+   * Set if the address names the container, but other hosts do not reach the port. The text must not be used.
+   */
   readonly unreachable?: Unreachable;
-  /** Set if the text is unchanged, and may not work. It has only the host, because the rest may have a password. */
+  /**
+   * Set if the text is unchanged, and may not work. It has only the host, because the rest may have a
+   * password.
+   */
   readonly warning?: string;
-  /** True if the warning is about an IP address on a network of the container. On other hosts, any container may have it. */
+  /**
+   * True if the warning is about an IP address on a network of the container. On other hosts, any container
+   * may have it.
+   */
   readonly isAmbiguous?: boolean;
 }
 

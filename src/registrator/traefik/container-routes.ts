@@ -1,4 +1,7 @@
-/** The routers, services and middlewares of one container: its labels, and what Traefik's Docker provider adds to them. */
+/**
+ * The routers, services and middlewares of one container: its labels, and what Traefik's Docker provider adds
+ * to them.
+ */
 import { z } from 'zod';
 import { AppError, hasCode } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
@@ -17,8 +20,8 @@ import { typeOf } from './middleware-types.js';
 import type { Version } from './versions.js';
 
 /**
- * What a host publishes about a container. It has the labels, not their result: each host that writes a file checks them
- * itself, for its own version of Traefik.
+ * What a host publishes about a container. It has the labels, not their result: each host that writes a file
+ * checks them itself, for its own version of Traefik.
  */
 export const publishedContainer = networkIdentityShape.extend({
   name: z.string(),
@@ -54,19 +57,23 @@ export interface Definition {
   /** For a service with a port for health checks. */
   readonly check?: CheckedPort | undefined;
   /**
-   * Set for a service without a server, unless its container has already reported that. Whether this is a problem depends on other containers.
+   * Set for a service without a server, unless its container has already reported that. Whether this is a
+   * problem depends on other containers.
    */
   readonly unreachable?: Unreachable | undefined;
   /**
-   * Set for a middleware that has the address of its own container: the settings that are equal for all replicas of that container on its host.
+   * Set for a middleware that has the address of its own container: the settings that are equal for all
+   * replicas of that container on its host.
    */
   readonly identity?: JsonObject | undefined;
   /**
-   * True for a middleware that does not work, or whose container does not serve. The middleware of a replica is then preferred.
+   * True for a middleware that does not work, or whose container does not serve. The middleware of a replica
+   * is then preferred.
    */
   readonly isStandby?: boolean;
   /**
-   * True for a default router to a service that the labels define. It is ignored when the merge decides which containers share the service.
+   * True for a default router to a service that the labels define. It is ignored when the merge decides which
+   * containers share the service.
    */
   readonly isIncidental?: boolean;
 }
@@ -93,8 +100,8 @@ const MAX_PROBLEMS = 10;
 type Container = Omit<PublishedContainer, 'endpoints'>;
 
 /**
- * Turns the labels of a container into definitions. Like the Docker provider, it returns none if any label is wrong, because
- * that label may be the one that asks for a password.
+ * Turns the labels of a container into definitions. Like the Docker provider, it returns none if any label is
+ * wrong, because that label may be the one that asks for a password.
  */
 export function routesOf(container: Container, version: Version, find: FindEndpoint): ContainerRoutes {
   try {
@@ -158,7 +165,8 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
     protocol,
     kind: 'middlewares',
     name,
-    // Keep a broken middleware as an empty one, which refuses all requests. Otherwise the requests would use another container's middleware of the same name.
+    // Keep a broken middleware as an empty one, which refuses all requests. Otherwise the requests would use
+    // another container's middleware of the same name.
     settings: works ? settings : {},
     type: typeOf(given),
     identity: namesContainer ? { given, service: container.defaultName } : undefined,
@@ -221,7 +229,9 @@ export function hasMiddlewares({ middlewares }: JsonObject): boolean {
 }
 
 /**
- * False for a router that has no server and no other purpose. A middleware may answer by itself, and a router may exist only for its certificate. A router that protects a path must stay too: otherwise a router with a wider rule would serve that path.
+ * False for a router that has no server and no other purpose. A middleware may answer by itself, and a router
+ * may exist only for its certificate. A router that protects a path must stay too: otherwise a router with a
+ * wider rule would serve that path.
  */
 function isKept({ settings }: Definition, services: readonly Definition[]): boolean {
   const service = services.find(({ name }) => name === settings['service']);
@@ -242,7 +252,8 @@ function findMiddlewareProblem(middleware: JsonObject): string | null {
 }
 
 /**
- * Removes `@docker` from a reference, and `@redis` for users of traefik-kop. The definitions of these providers are now in the same file.
+ * Removes `@docker` from a reference, and `@redis` for users of traefik-kop. The definitions of these
+ * providers are now in the same file.
  */
 export function withoutProvider(reference: string): string {
   return reference.replace(/@(docker|redis)$/, '');
@@ -271,7 +282,8 @@ function routerOf(
 }
 
 /**
- * Keeps a service even if it has no server. Otherwise its name would refer to the service of another container.
+ * Keeps a service even if it has no server. Otherwise its name would refer to the service of another
+ * container.
  */
 function serviceOf(name: string, given: JsonObject, context: Context, problems: string[]): Definition {
   const { container, protocol } = context;
@@ -333,7 +345,10 @@ function serverAtUrl({ port, scheme, ...server }: JsonObject, checkPort: number,
   return { ...translated, ...checkAt(context.find('address', String(checkPort)), found) };
 }
 
-/** Traefik sends health checks to the address of the server. There, a port that is not published may be another program's. */
+/**
+ * Traefik sends health checks to the address of the server. There, a port that is not published may be
+ * another program's.
+ */
 function checkAt(checked: Endpoint, server: Exclude<Endpoint, Unreachable>): Server {
   if ('problem' in checked) return unchecked(checked.problem);
   if (checked.address !== server.address)

@@ -1,8 +1,9 @@
 /**
  * Merges the routes of all containers into one document for Traefik's file provider. Pure functions.
  *
- * Several containers can define a router, service or middleware with the same name. Each of these definitions is a member of that
- * name, and equal members form a variant (names.ts). Each variant becomes one entry of the document.
+ * Several containers can define a router, service or middleware with the same name. Each of these definitions
+ * is a member of that name, and equal members form a variant (names.ts). Each variant becomes one entry of
+ * the document.
  */
 import { asObject, type JsonObject } from '../../lib/json.js';
 import { few } from '../../lib/text.js';
@@ -26,7 +27,10 @@ export interface MergedRoutes {
   readonly problems: MergeProblem[];
 }
 
-/** Builds the document, and lists what does not work. All hosts get the same result, if the containers come in the same order. */
+/**
+ * Builds the document, and lists what does not work. All hosts get the same result, if the containers come in
+ * the same order.
+ */
 export function mergeRoutes(containers: readonly RoutedContainer[], version: Version): MergedRoutes {
   const members = variantMembersOf(containers);
   const names = new Names(members);
@@ -35,14 +39,18 @@ export function mergeRoutes(containers: readonly RoutedContainer[], version: Ver
   draft.problems.push(...missingServers(members, names));
   for (const variants of names.all()) {
     draft.problems.push(...conflictsOf(variants, names));
-    // Traefik finds a TLS store by its name, so the variants of a store cannot get other names. All of them are left out.
+    // Traefik finds a TLS store by its name, so the variants of a store cannot get other names. All of them
+    // are left out.
     const isContestedStore = variants.length > 1 && variants[0]?.[0]?.definition.kind === 'stores';
     if (!isContestedStore) for (const variant of variants) addVariant(variant, names, draft);
   }
   return { text: draft.text(), problems: draft.problems };
 }
 
-/** Adds one entry for the members of a variant. Its settings come from a member whose container serves, if there is one. */
+/**
+ * Adds one entry for the members of a variant. Its settings come from a member whose container serves, if
+ * there is one.
+ */
 function addVariant(variant: readonly VariantMember[], names: Names, draft: Draft): void {
   const chosen = variant.find(({ definition }) => definition.isStandby !== true) ?? variant[0];
   if (!chosen) return;
@@ -92,8 +100,8 @@ function toObject(map: ReadonlyMap<string, unknown>): object {
 }
 
 /**
- * Replaces a middleware that Traefik cannot build with one that refuses all requests. Returns null for all other definitions.
- * Traefik cannot build a middleware without settings, or a chain that is too long.
+ * Replaces a middleware that Traefik cannot build with one that refuses all requests. Returns null for all
+ * other definitions. Traefik cannot build a middleware without settings, or a chain that is too long.
  */
 function refusalFor(member: VariantMember, names: Names, draft: Draft): JsonObject | null {
   const { definition } = member;
@@ -108,7 +116,10 @@ function refusalFor(member: VariantMember, names: Names, draft: Draft): JsonObje
   return isTooLong || isEmpty ? standInFor(definition.protocol, 'middlewares', draft.version) : null;
 }
 
-/** Returns the member's settings, in which each reference has its final name. A missing or ambiguous one gets a stand-in. */
+/**
+ * Returns the member's settings, in which each reference has its final name. A missing or ambiguous one gets
+ * a stand-in.
+ */
 function resolveReferences(member: VariantMember, names: Names, draft: Draft): JsonObject {
   const { definition } = member;
   return withReferences(definition, (kind, name) => {
@@ -130,7 +141,10 @@ function resolveReferences(member: VariantMember, names: Names, draft: Draft): J
   });
 }
 
-/** Adds the servers of all members of a variant to the settings of their service, with a health check that fits all of them. */
+/**
+ * Adds the servers of all members of a variant to the settings of their service, with a health check that
+ * fits all of them.
+ */
 function withServers(
   settings: JsonObject,
   chosen: VariantMember,
@@ -153,8 +167,8 @@ function withServers(
 }
 
 /**
- * Sets the published port in the health check of a service. Traefik checks all servers at one port, or each at its own serving port.
- * Returns null if neither fits the containers.
+ * Sets the published port in the health check of a service. Traefik checks all servers at one port, or each
+ * at its own serving port. Returns null if neither fits the containers.
  */
 function healthCheckOf(given: unknown, variant: readonly VariantMember[]): unknown {
   const checks = variant.flatMap(({ definition: { check } }) => (check ? [check] : []));
@@ -162,13 +176,15 @@ function healthCheckOf(given: unknown, variant: readonly VariantMember[]): unkno
   if (port === undefined) return given;
   if (port !== null && otherPorts.length === 0) return { ...asObject(given), port };
   if (!checks.every(({ isOfServer }) => isOfServer)) return null;
-  // For Traefik, port 0 means the port of each server. Without any port, the health check could have no settings at all.
+  // For Traefik, port 0 means the port of each server. Without any port, the health check could have no
+  // settings at all.
   return { ...asObject(given), port: 0 };
 }
 
 /**
- * Returns the document as JSON that is also valid YAML, which forbids some characters that JSON allows. Traefik first runs the file as a Go template, so
- * `{{` in a label could read Traefik's environment. Characters beyond 16 bits stay: YAML refuses JSON's escapes for them.
+ * Returns the document as JSON that is also valid YAML, which forbids some characters that JSON allows.
+ * Traefik first runs the file as a Go template, so `{{` in a label could read Traefik's environment.
+ * Characters beyond 16 bits stay: YAML refuses JSON's escapes for them.
  */
 function asFile(document: object): string {
   const escape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;

@@ -1,10 +1,15 @@
-/** Where other hosts reach the ports that labels name. The container's host finds that out, and publishes it. */
+/**
+ * Where other hosts reach the ports that labels name. The container's host finds that out, and publishes it.
+ */
 import { z } from 'zod';
 
 const unreachable = z.object({
   /** Cause and remedy. */
   problem: z.string(),
-  /** True if the container does not even expose the port. The Docker provider demands a port, so users give a dummy. */
+  /**
+   * True if the container does not even expose the port. The Docker provider demands a port, so users give a
+   * dummy.
+   */
   mayBeDummy: z.boolean().optional(),
 });
 
@@ -17,7 +22,10 @@ export const endpoint = z.union([z.object({ address: z.string(), port: z.int() }
 /** Where other hosts reach a port, or why they cannot. */
 export type Endpoint = z.infer<typeof endpoint>;
 
-/** `tcp` and `udp`: the port of a service or of its health check. `address`: the TCP port in an address that names the container. */
+/**
+ * `tcp` and `udp`: the port of a service or of its health check. `address`: the TCP port in an address that
+ * names the container.
+ */
 export type PortKind = 'tcp' | 'udp' | 'address';
 
 /**

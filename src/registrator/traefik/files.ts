@@ -1,5 +1,6 @@
 /**
- * Keeps one file for each instance of the policy `traefik`, with the routes that all hosts have published in etcd.
+ * Keeps one file for each instance of the policy `traefik`, with the routes that all hosts have published in
+ * etcd.
  *
  * The file changes only when etcd reports a change, so it stays as it is while etcd is unavailable.
  */
@@ -27,7 +28,10 @@ export interface TraefikFilesOptions {
   readonly directory: RunDirectory;
   /** ID of this host. */
   readonly node: string;
-  /** No file changes before this resolves: after a restart, etcd may lack the containers of this host for a moment. */
+  /**
+   * No file changes before this resolves: after a restart, etcd may lack the containers of this host for a
+   * moment.
+   */
   readonly started: Promise<unknown>;
   readonly log: Log;
   readonly limits?: Partial<typeof LIMITS>;
@@ -180,8 +184,9 @@ class TraefikFile {
       if (entry) this.#published.set(key, entry.value);
       else this.#published.delete(key);
     }
-    // If etcd has lost the keys of this host, it has probably lost those of all hosts: it was replaced, or nobody could reach it.
-    // Their containers still run, so their routes stay until their hosts have had time to publish them again.
+    // If etcd has lost the keys of this host, it has probably lost those of all hosts: it was replaced, or
+    // nobody could reach it. Their containers still run, so their routes stay until their hosts have had time
+    // to publish them again.
     const isPresent = this.#published.has(`${this.#options.node}/${HOST_MARKER}`);
     if (this.#wasPresent && !isPresent) this.#returnUntilMs = performance.now() + this.#limits.returnMs;
     this.#wasPresent = isPresent;
@@ -268,7 +273,8 @@ class TraefikFile {
   }
 
   /**
-   * Returns a value that changes when the file changes. Does not open the file, because a container may have put a pipe there.
+   * Returns a value that changes when the file changes. Does not open the file, because a container may have
+   * put a pipe there.
    */
   #stamp(): string {
     const found = attempt(() => lstatSync(path.join(this.#options.directory.path, fileOf(this.#instance))));

@@ -1,4 +1,7 @@
-/** Reads labels such as `traefik.http.routers.web.rule` into a tree of typed values, by the rules of Traefik's Docker provider. */
+/**
+ * Reads labels such as `traefik.http.routers.web.rule` into a tree of typed values, by the rules of Traefik's
+ * Docker provider.
+ */
 import { AppError } from '../../errors.js';
 import type { JsonObject } from '../../lib/json.js';
 import { few, nearest, quote } from '../../lib/text.js';
@@ -21,7 +24,10 @@ const MAX_DEPTH = 24;
 const MAX_MIDDLEWARES = 50;
 /** Traefik reads labels that begin like this, and ignores all others. */
 const READ = /^(enable$|docker\.|http|tcp|udp|tls\.stores\.default)/i;
-/** Labels that are meant for Traefik although it ignores them: those for files, those of Traefik 1, and mistyped ones. */
+/**
+ * Labels that are meant for Traefik although it ignores them: those for files, those of Traefik 1, and
+ * mistyped ones.
+ */
 const MEANT =
   /^(tls\.|enabled$|frontend|backend|port$|protocol$)|(^|\.)(routers?|services?|middlewares?|frontend)\./i;
 
@@ -41,7 +47,8 @@ export interface ReadLabels {
 }
 
 /**
- * Builds the tree of a container's labels, and checks it against the options that this version of Traefik knows.
+ * Builds the tree of a container's labels, and checks it against the options that this version of Traefik
+ * knows.
  * @param labels by name without the prefix
  * @param prefix `traefik.`, for messages
  * @throws AppError `invalid_argument` that names the first label that is wrong
@@ -124,7 +131,9 @@ class Reader {
     return release === undefined || missingRelease(this.#version, [release]) === null;
   }
 
-  /** An option that Traefik does not know would make it reject the file, with the routes of all containers. */
+  /**
+   * An option that Traefik does not know would make it reject the file, with the routes of all containers.
+   */
   #skipUnsupported(part: Part, { isDispensable = false }: OptionType, missing: Version): void {
     const cause = `it needs Traefik ${missing}, but the policy's option "version" is ${this.#version}`;
     if (!mayBeAtLeast(this.#version, missing)) throw wrong(part, cause);
@@ -200,7 +209,10 @@ export function readBoolean(value: string): boolean | undefined {
   return /^(0|f|F|false|False|FALSE)$/.test(value) ? false : undefined;
 }
 
-/** Reads an integer without leading zeros, which mean octal to Traefik. A number that JavaScript would round stays a text. */
+/**
+ * Reads an integer without leading zeros, which mean octal to Traefik. A number that JavaScript would round
+ * stays a text.
+ */
 function readInteger(value: string): number | string | undefined {
   if (!/^[+-]?(0|[1-9]\d{0,18})$/.test(value) || BigInt.asIntN(64, BigInt(value)) !== BigInt(value))
     return undefined;

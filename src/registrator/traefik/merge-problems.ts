@@ -20,7 +20,10 @@ export function describe({ kind, name }: Pick<Definition, 'kind' | 'name'>): str
 
 const variantKeyOf = ({ definition, variant }: VariantMember) => `${definitionKey(definition)} ${variant}`;
 
-/** Reports the services without a server that something refers to. Their own containers cannot know whether anything does. */
+/**
+ * Reports the services without a server that something refers to. Their own containers cannot know whether
+ * anything does.
+ */
 export function missingServers(members: readonly VariantMember[], names: Names): MergeProblem[] {
   const lacking = members.filter(({ definition }) => definition.unreachable);
   if (lacking.length === 0) return [];
@@ -54,7 +57,8 @@ function findUsersOfServices(members: readonly VariantMember[], names: Names): M
 }
 
 /**
- * Explains what happens to a name that cannot stay as it is, because it has several variants, or because a file of the user has it.
+ * Explains what happens to a name that cannot stay as it is, because it has several variants, or because a
+ * file of the user has it.
  * @param variants the members of one name, grouped by variant
  */
 export function conflictsOf(variants: readonly (readonly VariantMember[])[], names: Names): MergeProblem[] {

@@ -4,8 +4,8 @@ import { asObject, type JsonObject } from '../../lib/json.js';
 const PROTECTING = ['basicAuth', 'digestAuth', 'forwardAuth', 'ipAllowList'];
 
 /**
- * Returns the type of a middleware, such as `forwardAuth` or `plugin.NAME`. Undefined unless the labels give it exactly one
- * type.
+ * Returns the type of a middleware, such as `forwardAuth` or `plugin.NAME`. Undefined unless the labels give
+ * it exactly one type.
  */
 export function typeOf(middleware: JsonObject): string | undefined {
   const [type, ...others] = Object.keys(middleware);

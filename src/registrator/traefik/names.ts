@@ -1,9 +1,10 @@
 /**
  * Decides what the names in the labels of all containers mean.
  *
- * Definitions with the same name become one if they are equal, and the servers of such a service add up. Otherwise each variant
- * gets its own name, `web.3f9a01c2`. Definitions are equal only if all that they refer to is equal too. Services also differ if
- * different routers lead to them: one Compose file with Host(`logs.${HOSTNAME}`) must not mix the hosts.
+ * Definitions with the same name become one if they are equal, and the servers of such a service add up.
+ * Otherwise each variant gets its own name, `web.3f9a01c2`. Definitions are equal only if all that they refer
+ * to is equal too. Services also differ if different routers lead to them: one Compose file with
+ * Host(`logs.${HOSTNAME}`) must not mix the hosts.
  */
 import { hash } from 'node:crypto';
 import { asObject, asText, type JsonObject, withSortedFields } from '../../lib/json.js';
@@ -68,14 +69,19 @@ export function variantMembersOf(containers: readonly RoutedContainer[]): Varian
 /** The members of each name, and what references mean. */
 export class Names {
   readonly #members: ReadonlyMap<string, readonly VariantMember[]>;
-  /** Names that labels use with `@file`: they belong to another file of the user, which Traefik merges with ours. */
+  /**
+   * Names that labels use with `@file`: they belong to another file of the user, which Traefik merges with
+   * ours.
+   */
   readonly #reserved = new Set<string>();
   /** By name, and by name and host: one member of each variant. */
   readonly #choices = new Map<string, Map<string, readonly VariantMember[]>>();
   /** By name: the names that may have to be separated when its variants change. */
   readonly #dependents = new Map<string, Set<string>>();
   readonly #lengths = new Map<VariantMember, number>();
-  /** By name, if its middlewares differ in type and a container without one uses it: one member of each type. */
+  /**
+   * By name, if its middlewares differ in type and a container without one uses it: one member of each type.
+   */
   readonly #rivals = new Map<string, readonly VariantMember[]>();
 
   constructor(members: readonly VariantMember[]) {
@@ -101,7 +107,10 @@ export class Names {
     }
   }
 
-  /** True if references from other containers are refused, because middlewares of different types have this name. */
+  /**
+   * True if references from other containers are refused, because middlewares of different types have this
+   * name.
+   */
   isContested({ definition }: VariantMember): boolean {
     return this.#rivals.has(definitionKey(definition));
   }
@@ -115,7 +124,10 @@ export class Names {
     return [...this.#members.values()].map(byVariant);
   }
 
-  /** Splits the variants whose members refer to different things. That can split what refers to them, so it repeats until nothing changes. */
+  /**
+   * Splits the variants whose members refer to different things. That can split what refers to them, so it
+   * repeats until nothing changes.
+   */
   separateVariants(): void {
     const due = new Set(this.#members.keys());
     for (const key of due) {
@@ -134,12 +146,16 @@ export class Names {
     }
   }
 
-  /** What a reference can mean, one member of each variant: that of the same container, else of its host, else of any host. */
+  /**
+   * What a reference can mean, one member of each variant: that of the same container, else of its host, else
+   * of any host.
+   */
   resolve(from: VariantMember, kind: Definition['kind'], name: string): readonly VariantMember[] {
     const key = definitionKey({ protocol: from.definition.protocol, kind, name });
     const own = from.siblings.get(key);
     if (own) return [own];
-    // A middleware `sso` that only compresses must not replace another `sso` that asks for a login, not even on its own host.
+    // A middleware `sso` that only compresses must not replace another `sso` that asks for a login, not even
+    // on its own host.
     const rivals = this.#rivals.get(key);
     if (rivals) return rivals;
     const near = this.#variantsOf(key, from.container.node);
@@ -151,7 +167,8 @@ export class Names {
     if (!('chain' in member.definition.settings)) return 1;
     const known = depth > MAX_CHAIN ? Infinity : this.#lengths.get(member);
     if (known !== undefined) return known;
-    // The chain counts as endless until its length is known. So a chain that contains itself ends the recursion, and stays endless.
+    // The chain counts as endless until its length is known. So a chain that contains itself ends the
+    // recursion, and stays endless.
     this.#lengths.set(member, Infinity);
     const parts = referencedNamesOf(member.definition).flatMap(({ kind, name }) =>
       this.resolve(member, kind, name).slice(0, 1),
@@ -172,12 +189,16 @@ export class Names {
     });
   }
 
-  /** The name in Traefik's file: the name itself, or with the variant's hash after a dot. No label can define a name with a dot. */
+  /**
+   * The name in Traefik's file: the name itself, or with the variant's hash after a dot. No label can define
+   * a name with a dot.
+   */
   finalName({ definition, variant }: VariantMember): string {
     const key = definitionKey(definition);
     const variants = this.#variantsOf(key);
     if (variants.length === 1 && !this.#reserved.has(key)) return definition.name;
-    // An attacker can search for settings whose hash starts like that of another variant. Then the names have the whole hash.
+    // An attacker can search for settings whose hash starts like that of another variant. Then the names have
+    // the whole hash.
     const short = variant.slice(0, 8);
     const isShared = variants.some((other) => other.variant !== variant && other.variant.startsWith(short));
     return `${definition.name}.${isShared ? variant : short}`;
@@ -216,7 +237,8 @@ function borrowedMiddlewaresOf(member: VariantMember): string[] {
 }
 
 /**
- * The middlewares that may control access, and the chains that may contain one. Those of other providers are unknown.
+ * The middlewares that may control access, and the chains that may contain one. Those of other providers are
+ * unknown.
  */
 function protectingMiddlewares(members: readonly VariantMember[]): Set<VariantMember> {
   const found = new Set(members.filter(({ definition }) => mayProtect(definition.type ?? '')));
@@ -250,8 +272,9 @@ function routersOf({ definition, siblings }: VariantMember): VariantMember[] {
 }
 
 /**
- * Groups services with equal settings by their routers. Services with different routers stay together in two cases: on one host,
- * as for the Docker provider, unless two different routers have the same name; and if only one group has routers at all.
+ * Groups services with equal settings by their routers. Services with different routers stay together in two
+ * cases: on one host, as for the Docker provider, unless two different routers have the same name; and if
+ * only one group has routers at all.
  */
 function byRouters(equal: readonly VariantMember[]): Map<string, VariantMember[]> {
   if (equal.length < 2 || equal[0]?.definition.kind !== 'services') return new Map();

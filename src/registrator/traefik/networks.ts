@@ -1,5 +1,6 @@
 /**
- * Recognizes addresses on Docker's networks. All hosts use the same ranges, so for a Traefik on another host such an address means a different container.
+ * Recognizes addresses on Docker's networks. All hosts use the same ranges, so for a Traefik on another host
+ * such an address means a different container.
  */
 import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net';
 import { attempt } from '../../lib/attempt.js';
@@ -21,7 +22,8 @@ export function isInSubnet(address: string, subnet: string): boolean {
 }
 
 /**
- * True for the first addresses of the networks that Docker creates by default. A container's inspection shows only its own networks.
+ * True for the first addresses of the networks that Docker creates by default. A container's inspection shows
+ * only its own networks.
  * @param host the address of the host, whose network is none of Docker's
  */
 export function isInDefaultPool(address: string, host: string): boolean {

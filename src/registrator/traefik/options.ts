@@ -1,8 +1,9 @@
 /**
- * The options that labels may set, with their types. Traefik refuses a whole file for one unknown name or wrong type.
+ * The options that labels may set, with their types. Traefik refuses a whole file for one unknown name or
+ * wrong type.
  *
- * Source: the reference of Traefik 3.7 for its Docker provider, and the types of each release from 2.11.0 to 3.7.9. The tests
- * compare this table with real versions of Traefik.
+ * Source: the reference of Traefik 3.7 for its Docker provider, and the types of each release from 2.11.0 to
+ * 3.7.9. The tests compare this table with real versions of Traefik.
  */
 import type { Version } from './versions.js';
 
@@ -12,17 +13,23 @@ export type Fields = Readonly<Record<string, OptionType>>;
 /** The type of an option, and the releases of Traefik that know it. */
 export type OptionType = {
   /**
-   * The first release of Traefik that knows the option. It is last in the list, after the patch releases of older lines that also know it.
+   * The first release of Traefik that knows the option. It is last in the list, after the patch releases of
+   * older lines that also know it.
    */
   readonly since?: readonly Version[];
-  /** True if requests are as safe without the option. Then it is left out where it is unclear whether Traefik knows it. */
+  /**
+   * True if requests are as safe without the option. Then it is left out where it is unclear whether Traefik
+   * knows it.
+   */
   readonly isDispensable?: boolean;
   /** The first version in which this group is a switch. */
   readonly switchSince?: Version;
 } & (
   | {
-      /** `texts`: separated by commas. `ignored`: only files may set it, so Traefik ignores the label. `any`: a plugin's options.
-       * `poolSize`: a small integer, because Traefik crashes with a negative or huge one. */
+      /**
+       * `texts`: separated by commas. `ignored`: only files may set it, so Traefik ignores the label. `any`:
+       * a plugin's options. `poolSize`: a small integer, because Traefik crashes with a negative or huge one.
+       */
       readonly kind: 'text' | 'texts' | 'boolean' | 'integer' | 'poolSize' | 'duration' | 'ignored' | 'any';
     }
   /** A `switch` is a group that `true` turns on without any of its options. */

@@ -1,5 +1,7 @@
 /**
- * Stand-ins for a middleware or service that is missing, ambiguous or invalid. Without one, Traefik would drop the routers that need it. A router with a wider rule would then get their requests, and serve a protected path without the protection.
+ * Stand-ins for a middleware or service that is missing, ambiguous or invalid. Without one, Traefik would
+ * drop the routers that need it. A router with a wider rule would then get their requests, and serve a
+ * protected path without the protection.
  */
 import type { JsonObject } from '../../lib/json.js';
 import type { Definition } from './container-routes.js';
@@ -14,7 +16,9 @@ export const standInNames: Readonly<Record<ReferenceKind, string>> = {
   services: 'openebs.unavailable',
 };
 
-/** A middleware that refuses all requests, with 404 where Traefik allows that, or a service without servers. */
+/**
+ * A middleware that refuses all requests, with 404 where Traefik allows that, or a service without servers.
+ */
 export function standInFor(
   protocol: Definition['protocol'],
   kind: ReferenceKind,

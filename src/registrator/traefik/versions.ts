@@ -33,7 +33,10 @@ export function missingRelease(version: Version, since: readonly Version[] = [])
   return hasOption ? null : release;
 }
 
-/** True if the version names the line of the release, but no patch: Traefik may be older or newer than the release. */
+/**
+ * True if the version names the line of the release, but no patch: Traefik may be older or newer than the
+ * release.
+ */
 export function mayBeAtLeast(version: Version, release: Version): boolean {
   const { line, patch } = parse(version);
   return patch === undefined && line === parse(release).line;

@@ -40,7 +40,10 @@ export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord
   };
 }
 
-/** Returns the options `backup` and `backup-verify` that give a volume this plan. It leaves out those that are `none`. */
+/**
+ * Returns the options `backup` and `backup-verify` that give a volume this plan. It leaves out those that are
+ * `none`.
+ */
 export function schedulesOf({
   schedule,
   verification,
@@ -85,7 +88,10 @@ function lastChangeOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null
   return changes.reduce((one, other) => (one > other ? one : other));
 }
 
-/** Returns the error for a repository that is not among those of the cluster. An empty name stands for the default one. */
+/**
+ * Returns the error for a repository that is not among those of the cluster. An empty name stands for the
+ * default one.
+ */
 export function missingRepositoryError(name: string, existing: readonly string[]): AppError {
   const which = name === '' ? '' : ` ${quote(name)}`;
   const remedy =

@@ -96,10 +96,16 @@ export const identityShape = z.object({
    * the same lineage, but a different source.
    */
   source: z.string().optional(),
-  /** It has all files of the volume, but something else has failed, such as a dump or the files of its project. */
+  /**
+   * It has all files of the volume, but something else has failed, such as a dump or the files of its
+   * project.
+   */
   isOfFailedRun: z.literal(true).optional(),
 });
-/** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
+/**
+ * Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end
+ * of a tag.
+ */
 export type BackupIdentity = z.infer<typeof identityShape>;
 
 export const backupShape = identityShape.extend({
@@ -118,12 +124,18 @@ export type Backup = z.infer<typeof backupShape>;
 const PROJECT_PREFIX = 'project-';
 const FAILED_RUN_TAG = 'failed-run';
 
-/** False for a backup that has only its description: that of an empty volume, or of a project whose files were not found. */
+/**
+ * False for a backup that has only its description: that of an empty volume, or of a project whose files were
+ * not found.
+ */
 export function hasFiles({ fileCount }: Backup): boolean {
   return fileCount > 1;
 }
 
-/** Returns restic's host of a backup. restic reads only the files that have changed since the last snapshot with the same host. */
+/**
+ * Returns restic's host of a backup. restic reads only the files that have changed since the last snapshot
+ * with the same host.
+ */
 export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name'>): string {
   return type === 'project' ? `${PROJECT_PREFIX}${name}` : name;
 }
@@ -163,7 +175,10 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
 
 const FILE_SYSTEM_OPTIONS = ['fs', 'mkfs', 'mount'];
 
-/** True if the option depends on a file system that volumes cannot have. The files of a backup fit any other one. */
+/**
+ * True if the option depends on a file system that volumes cannot have. The files of a backup fit any other
+ * one.
+ */
 export function needsUnknownFileSystem({ options }: VolumeDescription, option: string): boolean {
   const { fs } = options;
   return (

@@ -1,4 +1,6 @@
-/** The keys of backups in shared state, and their small records. repositories/ has the record of a repository. */
+/**
+ * The keys of backups in shared state, and their small records. repositories/ has the record of a repository.
+ */
 import { z } from 'zod';
 import type { ClusterExtension } from '../../cluster/extension.js';
 import { type Codec, codec } from '../../cluster/state/codec.js';

@@ -99,7 +99,10 @@ const backupSummary = z.object({
   failure: failedRun.optional(),
   /** When a backup was last restored and compared without a difference, RFC 3339. */
   verifiedAt: z.string().optional(),
-  /** Missing once a verification has succeeded again. A new backup does not end it, because it can share the damaged data. */
+  /**
+   * Missing once a verification has succeeded again. A new backup does not end it, because it can share the
+   * damaged data.
+   */
   verifyFailure: failedRun.optional(),
   /** Why its schedule could not remove old backups, and in how many runs in a row. */
   retentionFailure: failedRun.extend({ count: z.int() }).optional(),

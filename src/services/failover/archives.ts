@@ -3,7 +3,10 @@ import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { readFilesAndLinks, readTar } from '../../docker/tar.js';
 
-/** Returns a hash of the names, contents and links in an archive. Times, owners and modes differ between hosts, so they do not count. */
+/**
+ * Returns a hash of the names, contents and links in an archive. Times, owners and modes differ between
+ * hosts, so they do not count.
+ */
 export async function digestOf(archive: Buffer): Promise<string> {
   return createHash('sha256')
     .update(JSON.stringify(await readFilesAndLinks(archive, 'latin1')))

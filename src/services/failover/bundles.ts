@@ -17,12 +17,19 @@ export const standbyBundleShape = z.object({
   bundle: bundleShape,
   /** The tags that keep these images on the standby. */
   tags: z.array(z.string()),
-  /** Tar archives of small files and directories, and of the parents that the standby lacks. Parents come first. */
+  /**
+   * Tar archives of small files and directories, and of the parents that the standby lacks. Parents come
+   * first.
+   */
   files: z.array(z.object({ path: z.string().startsWith('/'), base64: z.string() })),
-  /** The paths that a takeover has begun to write, until they are synced. It writes them again after a crash. */
+  /**
+   * The paths that a takeover has begun to write, until they are synced. It writes them again after a crash.
+   */
   placed: z.array(z.string()).optional(),
 });
-/** All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log. */
+/**
+ * All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log.
+ */
 export type StandbyBundle = z.infer<typeof standbyBundleShape>;
 
 const digestsShape = z.record(z.string(), z.string());

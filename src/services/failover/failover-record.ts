@@ -1,4 +1,7 @@
-/** The format of the record of a project that has asked for failover. It contains no secret: those are in the bundle. */
+/**
+ * The format of the record of a project that has asked for failover. It contains no secret: those are in the
+ * bundle.
+ */
 import { z } from 'zod';
 import { type Codec, codec } from '../../cluster/state/codec.js';
 
@@ -18,7 +21,10 @@ export const failoverRecord = codec('failover', {
   node: z.string(),
   /** The host that takes over. Null: none can, and `problems` says why. */
   standby: z.string().nullable(),
-  /** The bundle that the standby has, or that a takeover starts. Null while none is complete: then nothing may fail over. */
+  /**
+   * The bundle that the standby has, or that a takeover starts. Null while none is complete: then nothing may
+   * fail over.
+   */
   version: bundleVersion.nullable(),
   /** Why it cannot fail over now, with the remedies. */
   problems: texts,
@@ -32,7 +38,10 @@ export const failoverRecord = codec('failover', {
   number: z.int().nonnegative(),
   /** The hosts that run a different project with the same name. Those projects cannot fail over. */
   namesakes: texts,
-  /** Set from the decision until the containers run on `node`. In that time, only the takeover writes the record. */
+  /**
+   * Set from the decision until the containers run on `node`. In that time, only the takeover writes the
+   * record.
+   */
   takeover: z
     .looseObject({
       from: z.string(),
@@ -49,7 +58,10 @@ export const failoverRecord = codec('failover', {
 /** A project or a single container with the label `openebs.failover`. */
 export type FailoverRecord = typeof failoverRecord extends Codec<infer Value> ? Value : never;
 
-/** The codec of the record that tells a host which project it has lost. That host deletes it when it has removed the containers. */
+/**
+ * The codec of the record that tells a host which project it has lost. That host deletes it when it has
+ * removed the containers.
+ */
 export const projectEviction = codec('project eviction', {
   name: failoverName,
   /** The name of the host that has taken over. */

@@ -4,7 +4,10 @@ export const failoverKeys = {
   /** Where a project with the label `openebs.failover` runs, and which host takes over. */
   failover: (name: string) => `${keys.root}failovers/${name}`,
   failovers: `${keys.root}failovers/`,
-  /** Exists for FAILOVER_PAUSE after the plugin of a host has stopped on purpose. Its projects do not fail over meanwhile. */
+  /**
+   * Exists for FAILOVER_PAUSE after the plugin of a host has stopped on purpose. Its projects do not fail
+   * over meanwhile.
+   */
   failoverPause: (node: string) => `${keys.root}failover-pauses/${node}`,
   failoverPauses: `${keys.root}failover-pauses/`,
   /**

@@ -6,7 +6,10 @@ import type { ProjectDeps } from '../projects/deps.js';
 import { inspectMembers } from '../projects/observation.js';
 import { containerNameOf } from './records.js';
 
-/** Inspects them on this host, the oldest first. `saveContainer` and `inDependencyOrder` prepare them for `stopContainers`. */
+/**
+ * Inspects them on this host, the oldest first. `saveContainer` and `inDependencyOrder` prepare them for
+ * `stopContainers`.
+ */
 export async function inspectContainersOf(
   ctx: Ctx,
   deps: Pick<ProjectDeps, 'engine' | 'records'>,

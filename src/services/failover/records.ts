@@ -8,7 +8,10 @@ import { unchanged } from '../../cluster/state/transaction.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
 import { failoverKeys } from './keys.js';
 
-/** Returns the new record, null to delete it, or the one that it got to change nothing. It can be called several times. */
+/**
+ * Returns the new record, null to delete it, or the one that it got to change nothing. It can be called
+ * several times.
+ */
 export type RecordChange = (record: FailoverRecord | null) => FailoverRecord | null;
 
 /** Returns the name of a single container, or null for a Compose project. */
@@ -50,8 +53,10 @@ export class FailoverRecords {
   }
 
   /**
-   * Changes the newest record in one transaction, and returns the result. Repeats that if another host has written the record first.
-   * @param more comparisons and operations for the transaction. If a comparison fails, it changes nothing and returns the record as it is
+   * Changes the newest record in one transaction, and returns the result. Repeats that if another host has
+   * written the record first.
+   * @param more comparisons and operations for the transaction. If a comparison fails, it changes nothing and
+   * returns the record as it is
    */
   async change(
     ctx: Ctx,

@@ -1,4 +1,7 @@
-/** Creates a project on this host from the bundle that it has received as a standby. No step calls another host. */
+/**
+ * Creates a project on this host from the bundle that it has received as a standby. No step calls another
+ * host.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -16,12 +19,15 @@ import type { FailoverDeps } from './deps.js';
 import type { StandbyBundle } from './bundles.js';
 import { titleOf } from './records.js';
 
-/** Projects that fail over together can share files and directories. The second one must not replace what the first one has mounted. */
+/**
+ * Projects that fail over together can share files and directories. The second one must not replace what the
+ * first one has mounted.
+ */
 const fileLocks = new KeyedMutex();
 
 /**
- * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
- * containers for `startContainers`: those that should run have `wasRunning`.
+ * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be
+ * repeated. Returns the containers for `startContainers`: those that should run have `wasRunning`.
  * @throws `not_found` if the bundle or a volume is missing; `conflict` if the engine refuses
  */
 export async function unpackReceived(

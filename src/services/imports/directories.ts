@@ -1,4 +1,7 @@
-/** Measures, copies, compares and renames directories of the host, each in a job. The plugin itself cannot see them. */
+/**
+ * Measures, copies, compares and renames directories of the host, each in a job. The plugin itself cannot see
+ * them.
+ */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import {
@@ -50,27 +53,37 @@ export interface DirectoryPair {
   readonly to: string;
 }
 
-/** How to tell that two files are equal: by their sizes and times, or by all their bytes. Owners and attributes always count. */
+/**
+ * How to tell that two files are equal: by their sizes and times, or by all their bytes. Owners and
+ * attributes always count.
+ */
 export type Equality = 'times' | 'contents';
 
 /**
- * Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory does not exist, or if an
- * origin has another identity.
+ * Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory
+ * does not exist, or if an origin has another identity.
  */
 export interface Directories {
   /** Returns null if the directory does not exist. */
   inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
   measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
   /**
-   * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes, holes, and the files of mounts below it. Files may change meanwhile.
+   * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes, holes, and the files of mounts
+   * below it. Files may change meanwhile.
    * @throws `no_space`
    */
   copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
   compare(ctx: Ctx, pair: CopyPair, equality: Equality): Promise<string | null>;
-  /** Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not exist. */
+  /**
+   * Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not
+   * exist.
+   */
   setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
-  /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. Replaces an empty `from`. */
+  /**
+   * Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does.
+   * Replaces an empty `from`.
+   */
   putBack(ctx: Ctx, pair: DirectoryPair): Promise<boolean>;
   /**
    * Flushes Docker's list of local volumes to the disk. `directory` belongs to any local volume, even a
@@ -80,8 +93,8 @@ export interface Directories {
 }
 
 /**
- * The attributes of btrfs fit no other file system, and xfs shows its ACLs once more as `trusted.SGI_ACL_*`. With a filter for
- * attributes, rsync no longer skips `system.*` by itself.
+ * The attributes of btrfs fit no other file system, and xfs shows its ACLs once more as `trusted.SGI_ACL_*`.
+ * With a filter for attributes, rsync no longer skips `system.*` by itself.
  */
 const RSYNC = [
   'rsync',

@@ -328,7 +328,10 @@ class Import {
     );
   }
 
-  /** A file can differ although its size and time are right: after a power failure, or if a program has written through a mapping. */
+  /**
+   * A file can differ although its size and time are right: after a power failure, or if a program has
+   * written through a mapping.
+   */
   async #compareAndRecopy(ctx: Ctx, source: Source, from: string): Promise<void> {
     if ((await this.#findDifference(ctx, source, from, 'contents')) === null) return;
     await this.#copy(ctx, source, from, 'contents');

@@ -20,7 +20,9 @@ const KEPT_LABEL = 'openebs.import';
  * the same name while the plugin was down.
  */
 const NAMESAKE_LABEL = 'openebs.import.namesake';
-/** No prune removes a local volume that has options. This one means "no quota", so it changes nothing else. */
+/**
+ * No prune removes a local volume that has options. This one means "no quota", so it changes nothing else.
+ */
 const NEVER_PRUNED = { size: '0' };
 
 /** A source, with the identity that its directory had when the import started. */
@@ -71,7 +73,10 @@ export class Originals {
     });
   }
 
-  /** True if the volume for the original exists. Unlike the list of volumes, an inspection waits for a removal that has begun. */
+  /**
+   * True if the volume for the original exists. Unlike the list of volumes, an inspection waits for a removal
+   * that has begun.
+   */
   async isKept(ctx: Ctx, { keptAs }: Source): Promise<boolean> {
     const kept = keptAs === undefined ? null : await this.#deps.engine.inspect(ctx, 'volumes', keptAs);
     return kept?.Driver === 'local' && kept.Labels[KEPT_LABEL] === this.#operation;
@@ -121,7 +126,10 @@ export class Originals {
     return (await this.#find(ctx, name))?.Driver === 'local';
   }
 
-  /** Removes the local volume with the name. Docker deletes its files with it, so a namesake that has some is set aside first. */
+  /**
+   * Removes the local volume with the name. Docker deletes its files with it, so a namesake that has some is
+   * set aside first.
+   */
   async removeLocal(ctx: Ctx, name: string): Promise<void> {
     const volume = await this.#find(ctx, name);
     if (volume?.Driver !== 'local') return;

@@ -134,7 +134,8 @@ export function freeName(name: string, suffix: string, all: readonly Volume[]): 
 }
 
 /**
- * Returns the option `size`: the user's, or whole GiB with room for two copies of the files, and at least the default.
+ * Returns the option `size`: the user's, or whole GiB with room for two copies of the files, and at least the
+ * default.
  * @throws `invalid_argument` if the user's is too small for the files
  */
 export function chooseSize(

@@ -32,8 +32,10 @@ interface HostContainers {
 }
 
 /**
- * Returns the containers that the import has to create again: those that have one of its local volumes, and those that need them.
- * @throws `in_use` if it may not or cannot do that, or if a running container can write to a directory that it imports
+ * Returns the containers that the import has to create again: those that have one of its local volumes, and
+ * those that need them.
+ * @throws `in_use` if it may not or cannot do that, or if a running container can write to a directory that
+ * it imports
  */
 export async function findUsers(ctx: Ctx, deps: Deps, plan: ImportPlan): Promise<SavedContainer[]> {
   const { users, others } = await inspectAll(ctx, deps, plan);

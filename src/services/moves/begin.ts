@@ -1,4 +1,7 @@
-/** Begins a move: chooses its destination, and finds most reasons for a failure before it records an operation. */
+/**
+ * Begins a move: chooses its destination, and finds most reasons for a failure before it records an
+ * operation.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { anywhere } from '../../lib/placement.js';
@@ -141,7 +144,8 @@ function findNode({ records }: MoveDeps, name: string): string {
 
 /**
  * Returns the running move that the request repeats.
- * @throws `conflict` if the volume is moving to another place, or if a parent asks and the move is not its child
+ * @throws `conflict` if the volume is moving to another place, or if a parent asks and the move is not its
+ * child
  */
 async function findRunning(
   ctx: Ctx,

@@ -1,5 +1,6 @@
 /**
- * The operation that empties a drained host: it moves one volume after the other, and says what is left. It runs on that host.
+ * The operation that empties a drained host: it moves one volume after the other, and says what is left. It
+ * runs on that host.
  *
  * INVARIANTS
  * - It reserves no volume and touches no data: each move is a child, named by the ID of its volume.

@@ -30,7 +30,10 @@ export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: Mo
   });
 }
 
-/** Lets the host that uses a volume write its cached data. Never rejects, because a failure only makes the stop longer. */
+/**
+ * Lets the host that uses a volume write its cached data. Never rejects, because a failure only makes the
+ * stop longer.
+ */
 export async function flushVolume(ctx: Ctx, deps: MoveDeps, volume: VolumeRecord): Promise<void> {
   const { link, liveness, node, records } = deps;
   const user = records.usedBy(volume);

@@ -95,7 +95,8 @@ export class MoveLeftovers {
   }
 
   /**
-   * Settles each volume of which this host has other data than the active replica. Call it at the start, and regularly.
+   * Settles each volume of which this host has other data than the active replica. Call it at the start, and
+   * regularly.
    * @throws the first failure, after it has tried all volumes
    */
   async tidy(ctx: Ctx): Promise<void> {
@@ -306,7 +307,10 @@ export class MoveLeftovers {
     }
   }
 
-  /** Marked data without any record may be the only copy, so it stays, and is reported (volumes/upkeep/orphaned-items.ts). */
+  /**
+   * Marked data without any record may be the only copy, so it stays, and is reported
+   * (volumes/upkeep/orphaned-items.ts).
+   */
   async #tidyRemoved(
     ctx: Ctx,
     marked: readonly MovedReplica[],

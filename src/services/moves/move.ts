@@ -110,7 +110,9 @@ function retryPass(forMs: number): Retry<MoveParameters> {
   };
 }
 
-/** No container can use the volume before the cutover. So the move gives up if the old host can take it back. */
+/**
+ * No container can use the volume before the cutover. So the move gives up if the old host can take it back.
+ */
 function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
   return {
     forMs: deps.failoverAfterMs,
@@ -226,7 +228,9 @@ function describePlace({ records }: MoveDeps, { node, pool, isShared }: Place): 
   return isShared === true ? `pool ${pool}` : `pool ${pool} of host ${records.nodeName(node)}`;
 }
 
-/** Lets a host delete what it no longer needs of the volume. Returns false if that host has to do it later. */
+/**
+ * Lets a host delete what it no longer needs of the volume. Returns false if that host has to do it later.
+ */
 async function settleOn(
   ctx: Ctx,
   deps: MoveDeps,

@@ -26,16 +26,21 @@ export interface Moves {
 export interface MoveRequest {
   /** The name of the volume. */
   readonly volume: string;
-  /** The name or ID of the new host. Without it, the volume stays on its host if `pool` is given; otherwise the scheduler chooses.
-   * Out of a shared pool it goes to the host that uses it, or else to this one. */
+  /**
+   * The name or ID of the new host. Without it, the volume stays on its host if `pool` is given; otherwise
+   * the scheduler chooses. Out of a shared pool it goes to the host that uses it, or else to this one.
+   */
   readonly node?: string | undefined;
   /** The new pool. Without it, the pool has the same name as the present one. */
   readonly pool?: string | undefined;
-  /** Stops the containers that use the volume after a first pass, and starts them again where they were, also after a failure. */
+  /**
+   * Stops the containers that use the volume after a first pass, and starts them again where they were, also
+   * after a failure.
+   */
   readonly restart: boolean;
   /**
-   * A parent that names a step stops the containers itself, and must not reserve the volume. The move makes its
-   * first pass while they run, and stays in `COPIED` until the parent is in that step.
+   * A parent that names a step stops the containers itself, and must not reserve the volume. The move makes
+   * its first pass while they run, and stays in `COPIED` until the parent is in that step.
    */
   readonly parent?: Parent | undefined;
 }

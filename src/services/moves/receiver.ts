@@ -1,4 +1,7 @@
-/** The new host's part while a move copies: it pulls the data, and tells the host of the operation how far it is. */
+/**
+ * The new host's part while a move copies: it pulls the data, and tells the host of the operation how far it
+ * is.
+ */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Ctx } from '../../context.js';

@@ -41,7 +41,10 @@ export class PassError extends AppError {}
 /** Starting and stopping a target takes seconds. */
 const TARGET_MS = 60_000;
 
-/** Sends the volumes of this host away. Each method can be repeated, and does nothing if the records name the new place. */
+/**
+ * Sends the volumes of this host away. Each method can be repeated, and does nothing if the records name the
+ * new place.
+ */
 export class MoveSender {
   readonly #deps: MoveDeps;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */

@@ -3,7 +3,9 @@ import { labelsOf } from '../../docker/container-labels.js';
 import type { Configuration, Deployment, SavedFile, Service } from './manifest.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
 
-/** Returns the services whose containers were created from other files or variables. None if that is unknown. */
+/**
+ * Returns the services whose containers were created from other files or variables. None if that is unknown.
+ */
 export function servicesNotDescribed(
   { services }: Configuration,
   containers: readonly SavedContainer[],
@@ -76,7 +78,10 @@ export function areSameContainers(one: readonly SavedContainer[], other: readonl
   return describe(one).join() === describe(other).join();
 }
 
-/** Returns the paths of the wanted files that have another content among the present ones, or are missing there. */
+/**
+ * Returns the paths of the wanted files that have another content among the present ones, or are missing
+ * there.
+ */
 export function differingFiles(wanted: readonly SavedFile[], present: readonly SavedFile[]): string[] {
   const differs = ({ copy, path }: SavedFile) =>
     present.find((one) => one.path === path)?.copy?.base64 !== copy?.base64;

@@ -44,7 +44,10 @@ function parseModel(text: string): JsonObject {
   }
 }
 
-/** Returns where Compose copies secrets and configs into the containers of a service, because they come from no file that it could mount. */
+/**
+ * Returns where Compose copies secrets and configs into the containers of a service, because they come from
+ * no file that it could mount.
+ */
 export function copiedPathsOf(texts: readonly string[], service: string): string[] {
   const models = texts.map(parseModel);
   const pathsOf = (key: 'secrets' | 'configs', directory: string) => {

@@ -1,6 +1,7 @@
 /**
- * Finds the containers that Compose restarts with a service that it replaces: those with `links`, `network_mode: service:NAME`, or
- * `restart: true` in `depends_on`. Compose 5 stops them without waiting for the provider.
+ * Finds the containers that Compose restarts with a service that it replaces: those with `links`,
+ * `network_mode: service:NAME`, or `restart: true` in `depends_on`. Compose 5 stops them without waiting for
+ * the provider.
  */
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
@@ -12,7 +13,10 @@ import { dependenciesOf, type SavedContainer } from '../../docker/saved-containe
  */
 const JUST_STOPPED_MS = 60_000;
 
-/** Returns those that run or have only just stopped. A rollback must start them, and so must a snapshot that fails. */
+/**
+ * Returns those that run or have only just stopped. A rollback must start them, and so must a snapshot that
+ * fails.
+ */
 export async function restartedDependants(
   ctx: Ctx,
   { engine }: Pick<ProjectDeps, 'engine'>,

@@ -1,4 +1,7 @@
-/** Follows up on a rollback whose command was killed. The plugin has finished the data and the containers, but cannot write the files. */
+/**
+ * Follows up on a rollback whose command was killed. The plugin has finished the data and the containers, but
+ * cannot write the files.
+ */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';

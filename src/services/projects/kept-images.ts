@@ -1,4 +1,7 @@
-/** Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own tags back. */
+/**
+ * Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own
+ * tags back.
+ */
 import type { Ctx } from '../../context.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';

@@ -35,7 +35,9 @@ export interface ProjectFiles {
   readonly damaged: readonly string[];
 }
 
-/** Reads and writes the files of all projects. The caller checks the names, and changes one project at a time. */
+/**
+ * Reads and writes the files of all projects. The caller checks the names, and changes one project at a time.
+ */
 export class ManifestFiles {
   readonly #directory: string;
 

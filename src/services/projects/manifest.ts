@@ -1,4 +1,7 @@
-/** What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into shared state or a log. */
+/**
+ * What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into
+ * shared state or a log.
+ */
 import { z } from 'zod';
 import {
   type SavedContainer,
@@ -33,7 +36,10 @@ const service = z.object({
   image: z.string(),
   /** True if a plain `compose up` gives it a container: it has no profile, and is not scaled to 0. */
   isDefault: z.boolean(),
-  /** Where Compose copies secrets and configs into its containers, because they come from no file that it could mount. */
+  /**
+   * Where Compose copies secrets and configs into its containers, because they come from no file that it
+   * could mount.
+   */
   copiedPaths: z.array(z.string()),
 });
 /** A service, as Compose understands it from the files. */
@@ -51,7 +57,9 @@ export const configurationShape = z.object({
   /** Docker's names of the volumes in the files. */
   volumes: z.array(z.string()),
 });
-/** The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them. */
+/**
+ * The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them.
+ */
 export type Configuration = z.infer<typeof configurationShape>;
 
 export const deploymentShape = configurationShape.extend({ images: z.array(savedImageShape) });
@@ -96,7 +104,10 @@ export const manifestShape = z.object({
    * manifest describes.
    */
   incoming: z.array(volume).optional(),
-  /** Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get no snapshot. */
+  /**
+   * Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get
+   * no snapshot.
+   */
   finished: z.array(volume).optional(),
   deployment: deploymentShape,
   /** What a rollback cannot bring back, for users. */

@@ -86,7 +86,10 @@ export async function observeObjects(
   };
 }
 
-/** True for a volume of another project, and for an external one that the project only reads. A rollback must leave their data alone. */
+/**
+ * True for a volume of another project, and for an external one that the project only reads. A rollback must
+ * leave their data alone.
+ */
 function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readonly Mount[]): boolean {
   const owner = labelsOf(spec)[PROJECT_LABEL];
   if (owner !== undefined) return owner !== project;
@@ -129,13 +132,17 @@ async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: bool
   const inspected = await deps.engine.inspect(ctx, 'volumes', name);
   if (inspected === null) return [];
   const { Driver, Labels, Options } = inspected;
-  // The plugin can be installed under any name, and a volume of another driver can have the name of one of its own.
+  // The plugin can be installed under any name, and a volume of another driver can have the name of one of
+  // its own.
   const record = Driver === 'local' ? null : await deps.records.fetch(ctx, name);
   const isOwn = record !== null && inspected.Status.id === record.id;
   return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
 }
 
-/** Describes an inspected image. It takes only a digest of the reference's repository, because the plugin's own tags can have one too. */
+/**
+ * Describes an inspected image. It takes only a digest of the reference's repository, because the plugin's
+ * own tags can have one too.
+ */
 export function savedImageOf(reference: string, { Id: id, RepoDigests }: Image): SavedImage {
   const digest = RepoDigests.find((one) => repositoryOf(one) === repositoryOf(reference));
   return digest === undefined ? { reference, id } : { reference, id, digest };

@@ -1,12 +1,15 @@
-/** The contract of project snapshots for commands. A project lives on one host, so each method is about this host only. */
+/**
+ * The contract of project snapshots for commands. A project lives on one host, so each method is about this
+ * host only.
+ */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { ComposeSource } from '../../docker/compose-source.js';
 import type { Configuration, Manifest, SavedFile } from './manifest.js';
 
 /**
- * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same project, and then
- * throws `conflict`. Each method throws `invalid_argument` for a wrong name.
+ * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same
+ * project, and then throws `conflict`. Each method throws `invalid_argument` for a wrong name.
  */
 export interface ProjectRequests {
   /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */

@@ -1,4 +1,7 @@
-/** Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and begins its operation. */
+/**
+ * Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and
+ * begins its operation.
+ */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
@@ -202,7 +205,8 @@ export class ProjectService implements ProjectRequests {
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
-      // A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since.
+      // A command that is repeated after Ctrl-C must not roll back again: the project may have written new
+      // data since.
       const interruption = await findInterruption(ctx, deps, project);
       if (interruption?.snapshot === snapshot && interruption.lacksOnlyFiles) {
         rejectEditedFiles(interruption, configuration);
@@ -289,7 +293,9 @@ export class ProjectService implements ProjectRequests {
     return saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment, incoming, finished });
   }
 
-  /** Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data. */
+  /**
+   * Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data.
+   */
   async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
     const newest = await this.#locks.newest(ctx, project);
     const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
@@ -300,8 +306,8 @@ export class ProjectService implements ProjectRequests {
   }
 
   /**
-   * True for the second part of an update, such as `up` after `run migrate`. A new snapshot would have the old containers with data
-   * that is migrated already, and a rollback would choose it.
+   * True for the second part of an update, such as `up` after `run migrate`. A new snapshot would have the
+   * old containers with data that is migrated already, and a rollback would choose it.
    */
   async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
     const newest = (await this.#deps.files.list(project)).manifests.at(-1);

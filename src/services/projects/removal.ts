@@ -1,4 +1,7 @@
-/** Removes project snapshots, and cleans up after those that were not finished. Each function can be repeated after a crash. */
+/**
+ * Removes project snapshots, and cleans up after those that were not finished. Each function can be repeated
+ * after a crash.
+ */
 import type { Ctx } from '../../context.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
@@ -28,7 +31,10 @@ export async function completeSnapshot(deps: ProjectDeps, draft: Manifest): Prom
   if (draft.state !== 'complete') noteEvent(deps, 'snapshot', draft);
 }
 
-/** True if a rollback has switched a volume. The snapshot that it keeps is then the only copy of the newer data. */
+/**
+ * True if a rollback has switched a volume. The snapshot that it keeps is then the only copy of the newer
+ * data.
+ */
 export async function holdsReplacedData(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<boolean> {
   if (kept.kind !== 'rollback' || kept.state === 'removing') return false;
   return (await findParts(ctx, deps, kept)).some(({ kind }) => kind === 'rollback');
@@ -39,7 +45,10 @@ async function findParts(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promi
   return (await Promise.all(found)).filter((snapshot) => snapshot !== null);
 }
 
-/** Removes or completes what no operation will finish. Call it only while no other operation of the project runs. */
+/**
+ * Removes or completes what no operation will finish. Call it only while no other operation of the project
+ * runs.
+ */
 export async function settleUnfinished(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
   const { manifests } = await deps.files.list(project);
   for (const manifest of manifests.filter(({ state }) => state !== 'complete')) {

@@ -1,4 +1,7 @@
-/** Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do, so it can be repeated. */
+/**
+ * Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do,
+ * so it can be repeated.
+ */
 import type { Ctx } from '../../context.js';
 import { usedContainersOf, networksOf } from '../../docker/container-spec.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
@@ -23,7 +26,10 @@ export interface RollbackStates {
   readonly kept: Manifest;
 }
 
-/** Replaces the stopped containers, and leaves the new ones stopped. Returns the containers that the project has then. */
+/**
+ * Replaces the stopped containers, and leaves the new ones stopped. Returns the containers that the project
+ * has then.
+ */
 export async function replaceContainers(
   ctx: Ctx,
   deps: ProjectDeps,
@@ -75,7 +81,10 @@ export async function createContainers(
   }));
 }
 
-/** Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own files. */
+/**
+ * Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own
+ * files.
+ */
 export function unchangedContainers({ target, kept }: RollbackStates): ReadonlySet<string> {
   const isSameNetwork = (key: string) => {
     const before = target.networks.find(({ id, name }) => key === id || key === name);

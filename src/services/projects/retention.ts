@@ -1,6 +1,6 @@
 /**
- * Decides which of the snapshots that the provider service has taken are deleted because of their number. The user's own
- * snapshots, and those that rollbacks have kept, are never deleted here.
+ * Decides which of the snapshots that the provider service has taken are deleted because of their number. The
+ * user's own snapshots, and those that rollbacks have kept, are never deleted here.
  */
 import type { Ctx } from '../../context.js';
 import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
@@ -15,7 +15,10 @@ import { removeSnapshot } from './removal.js';
 import { findDeletedVolume, UsabilityCheck } from './usability.js';
 import { findSnapshot, belongsToManifest, knownVolume } from './volume-operations.js';
 
-/** Updates that follow each other within this time are a series, such as a bad update and the attempts to repair it. */
+/**
+ * Updates that follow each other within this time are a series, such as a bad update and the attempts to
+ * repair it.
+ */
 const SERIES_GAP_MS = 6 * 3_600_000;
 
 /** The automatic snapshots of a project, each list with the oldest first. */
@@ -163,7 +166,10 @@ async function classifyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): 
   return { all, usable, irreplaceable };
 }
 
-/** Finds the snapshots around a sharp drop in the size of a volume, and the last one of a volume that has left the project. */
+/**
+ * Finds the snapshots around a sharp drop in the size of a volume, and the last one of a volume that has left
+ * the project.
+ */
 async function irreplaceableFor(
   deps: ProjectDeps,
   check: UsabilityCheck,

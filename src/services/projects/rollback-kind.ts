@@ -1,6 +1,7 @@
 /**
- * The operation that rolls a project back. It copies the data while the project still runs. Until the volumes are switched, a failure
- * starts the newer containers again. After that it leaves them stopped, because they must not run on the older data.
+ * The operation that rolls a project back. It copies the data while the project still runs. Until the volumes
+ * are switched, a failure starts the newer containers again. After that it leaves them stopped, because they
+ * must not run on the older data.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -36,7 +37,10 @@ export const rollbackParameters = z.object({
   snapshot: z.string(),
   /** The draft with the newer state. */
   keptAs: z.string().regex(SNAPSHOT_NAME),
-  /** What the first attempt has kept, if this one repeats a rollback that failed after it had changed the data. */
+  /**
+   * What the first attempt has kept, if this one repeats a rollback that failed after it had changed the
+   * data.
+   */
   firstKeptAs: z.string().regex(SNAPSHOT_NAME).optional(),
 });
 /** The two snapshots of a rollback. */
@@ -52,7 +56,10 @@ type Running = RunningOperation<RollbackParameters, Checkpoint>;
 /** The name of the child that rolls the volumes back. */
 const VOLUMES = 'rollback';
 
-/** The step in which the command restores the files. That comes before the start, because containers can mount them. */
+/**
+ * The step in which the command restores the files. That comes before the start, because containers can mount
+ * them.
+ */
 export const FILES_HANDOVER = 'restoring the files';
 /** The last step. It fails the rollback if the command has not restored files that differ. */
 export const FILES_CHECK = 'checking the files';
@@ -205,7 +212,10 @@ async function awaitSwitch(
   throw new AppError('conflict', text);
 }
 
-/** The rollback does not change the data of added volumes. So a pool without room for their snapshots is no reason to refuse it. */
+/**
+ * The rollback does not change the data of added volumes. So a pool without room for their snapshots is no
+ * reason to refuse it.
+ */
 async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: RollbackStates): Promise<void> {
   const { kept } = rollback;
   const { added } = volumesOf(rollback);
@@ -236,7 +246,8 @@ async function stop(
     withoutRestart: replaced,
     danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs project rollback ${target.project} ${target.name}"`,
   });
-  // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
+  // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced
+  // data.
   await snapshotVolumes(ctx, deps, operation.children, { draft: kept, volumes: volumesOf(rollback).added });
 }
 

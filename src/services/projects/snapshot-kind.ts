@@ -1,4 +1,7 @@
-/** The operation that turns a draft into a project snapshot. It reserves no volumes: the snapshot of the volumes does that. */
+/**
+ * The operation that turns a draft into a project snapshot. It reserves no volumes: the snapshot of the
+ * volumes does that.
+ */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -99,7 +102,10 @@ async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Run
   if (notes.length > 0) await operation.remark(ctx, notes.join('; '));
 }
 
-/** Compose can fail, and Ctrl-C kills it together with its provider. Only the plugin can then start the containers again. */
+/**
+ * Compose can fail, and Ctrl-C kills it together with its provider. Only the plugin can then start the
+ * containers again.
+ */
 async function awaitCompose(
   ctx: Ctx,
   { engine }: ProjectDeps,

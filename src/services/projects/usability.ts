@@ -1,4 +1,7 @@
-/** Finds out whether all that a project snapshot needs still exists. It changes nothing, and reads the records from the cache. */
+/**
+ * Finds out whether all that a project snapshot needs still exists. It changes nothing, and reads the records
+ * from the cache.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';

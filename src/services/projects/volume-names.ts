@@ -1,6 +1,7 @@
 /**
- * Gives the volumes of a snapshot their names back. A project snapshot knows its volumes by their IDs, and after `compose down -v`
- * and `up`, new volumes have their names. A rollback sets those aside under other names, so they never pass through the trash.
+ * Gives the volumes of a snapshot their names back. A project snapshot knows its volumes by their IDs, and
+ * after `compose down -v` and `up`, new volumes have their names. A rollback sets those aside under other
+ * names, so they never pass through the trash.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -44,7 +45,10 @@ export function setAsideVolumes(rollback: RollbackStates): SetAsideVolume[] {
   return kept.volumes.filter(isInTheWay).map(({ name }) => ({ name, newName: nameBeside(name, kept.name) }));
 }
 
-/** Renames the volumes. Their containers must have stopped. It observes what is left to do, so it can be repeated. */
+/**
+ * Renames the volumes. Their containers must have stopped. It observes what is left to do, so it can be
+ * repeated.
+ */
 export async function restoreVolumeNames(
   ctx: Ctx,
   deps: ProjectDeps,

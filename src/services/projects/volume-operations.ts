@@ -50,7 +50,10 @@ export async function haveSnapshots(
   return !found.includes(null);
 }
 
-/** Returns the record of a saved volume under the name that it has now, from the cache. Null if it was removed. */
+/**
+ * Returns the record of a saved volume under the name that it has now, from the cache. Null if it was
+ * removed.
+ */
 export function knownVolume(
   { records }: Pick<ProjectDeps, 'records'>,
   { id }: SavedVolume,
@@ -69,7 +72,9 @@ export async function findSavedVolume(
   return knownVolume(deps, volume);
 }
 
-/** Returns the snapshot of a volume that belongs to a project snapshot. Null also if the volume was removed. */
+/**
+ * Returns the snapshot of a volume that belongs to a project snapshot. Null also if the volume was removed.
+ */
 export async function findSnapshot(
   ctx: Ctx,
   deps: ProjectDeps,

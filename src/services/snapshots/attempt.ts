@@ -74,7 +74,10 @@ interface Taken {
 type Save = (part: Part, taken: Taken) => Promise<unknown>;
 
 const RENEW_MS = 1000;
-/** An estimate can be wrong. A freeze is given up when it has lasted this many times as long, and `graceMs` more. */
+/**
+ * An estimate can be wrong. A freeze is given up when it has lasted this many times as long, and `graceMs`
+ * more.
+ */
 const OVERRUN = { factor: 3, graceMs: 2000 };
 /**
  * A capture counts as stalled if it copies nothing for this long. A longer estimate raises the limit, because

@@ -32,7 +32,8 @@ export function keyOf({ name, id }: VolumeKey): VolumeKey {
 }
 
 /**
- * Returns the node whose store has the snapshots of the volume. For a shared pool, this host stands in for one that is down.
+ * Returns the node whose store has the snapshots of the volume. For a shared pool, this host stands in for
+ * one that is down.
  * @throws `unavailable` if its plugin is known not to run
  */
 export function runningController(hosts: Hosts, volume: VolumeRecord): string {

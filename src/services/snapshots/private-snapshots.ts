@@ -1,6 +1,6 @@
 /**
- * The contract of private snapshots: copies of volumes at one point in time, for one operation. No command lists them, and they survive
- * no crash. They take and claim space like other snapshots.
+ * The contract of private snapshots: copies of volumes at one point in time, for one operation. No command
+ * lists them, and they survive no crash. They take and claim space like other snapshots.
  */
 import type { Ctx } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
@@ -11,17 +11,21 @@ import type { AttemptKey } from './routes.js';
 export interface PrivateSnapshots {
   /**
    * Takes one, from any host. The caller has reserved the volumes, and can release them afterwards.
-   * @throws `conflict` if writers would wait for too long; `no_space`; `unavailable` if another attempt may succeed
+   * @throws `conflict` if writers would wait for too long; `no_space`; `unavailable` if another attempt may
+   * succeed
    */
   take(ctx: Ctx, request: PrivateRequest): Promise<PrivateSnapshot>;
   /**
-   * Calls `read` with a copy on this host, which stays until that has ended. Its file system can be mounted beside its origin.
+   * Calls `read` with a copy on this host, which stays until that has ended. Its file system can be mounted
+   * beside its origin.
    * @throws `unavailable` if the copy is gone
    */
   read<Result>(ctx: Ctx, key: AttemptKey, read: ReadCopy<Result>): Promise<Result>;
 }
 
-/** Reads the copy of a volume. `file` is a path on the host. The signal aborts if the snapshot is given up. */
+/**
+ * Reads the copy of a volume. `file` is a path on the host. The signal aborts if the snapshot is given up.
+ */
 export type ReadCopy<Result> = (ctx: Ctx, file: string, volume: VolumeRecord) => Promise<Result>;
 
 export interface PrivateRequest {

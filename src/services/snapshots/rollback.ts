@@ -171,7 +171,9 @@ async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promis
   }
 }
 
-/** True if some volumes have the data of the snapshot. The others must follow, even if that needs space first. */
+/**
+ * True if some volumes have the data of the snapshot. The others must follow, even if that needs space first.
+ */
 function isHalfway(rollback: Rollback): boolean {
   return rollback.checkpoint().replaced.length > 0;
 }

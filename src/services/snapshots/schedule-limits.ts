@@ -38,8 +38,8 @@ export function remedyForLongHold(volume: string, { copyBytes, isInstant }: Snap
 }
 
 /**
- * Checks the schedule that `volume update` is about to set. Accepts one that keeps no more than the present one, because a lower number
- * frees space. Also accepts it while a host of the volume is unavailable.
+ * Checks the schedule that `volume update` is about to set. Accepts one that keeps no more than the present
+ * one, because a lower number frees space. Also accepts it while a host of the volume is unavailable.
  * @throws `conflict`; `no_space`
  */
 export async function checkNewSchedule(

@@ -1,9 +1,12 @@
 /**
- * Takes and deletes the snapshots of the option `snapshots`, on the controller of each volume. lib/time-schedule.ts decides.
+ * Takes and deletes the snapshots of the option `snapshots`, on the controller of each volume.
+ * lib/time-schedule.ts decides.
  *
  * INVARIANTS
- * - The pool says what is due, so nothing is saved here, and a host that was off takes one snapshot, not all that it has missed.
- * - Only snapshots of the kind `schedule` are deleted, and never to make room for a new one. Those around a sharp drop in size stay.
+ * - The pool says what is due, so nothing is saved here, and a host that was off takes one snapshot, not all
+ *   that it has missed.
+ * - Only snapshots of the kind `schedule` are deleted, and never to make room for a new one. Those around a
+ *   sharp drop in size stay.
  * - Between two full hours, a check reads only from memory.
  */
 import type { Ctx } from '../../context.js';

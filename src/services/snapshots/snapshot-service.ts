@@ -1,9 +1,10 @@
 /**
- * The contract of snapshots for commands, schedules and projects. It works on any host. The pool of a volume is the
- * truth about its snapshots; the record of the volume has only a summary.
+ * The contract of snapshots for commands, schedules and projects. It works on any host. The pool of a volume
+ * is the truth about its snapshots; the record of the volume has only a summary.
  *
  * ERRORS
- * Each method throws `not_found` if a volume does not exist, and `unavailable` if the host with its data does not answer.
+ * Each method throws `not_found` if a volume does not exist, and `unavailable` if the host with its data does
+ * not answer.
  */
 import type { Ctx } from '../../context.js';
 import type { Snapshot, SnapshotCost, SnapshotKind } from '../../dataplane/pools/snapshots.js';
@@ -21,9 +22,9 @@ export interface SnapshotService {
    */
   checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;
   /**
-   * Begins an operation of the kind `snapshot`, and returns before it has run. It waits until earlier operations on its volumes have
-   * ended. Then all volumes get the snapshot at one point in time, or none does. `Operations.awaitEnd` returns the result; each
-   * snapshot has the ID of the operation in its label.
+   * Begins an operation of the kind `snapshot`, and returns before it has run. It waits until earlier
+   * operations on its volumes have ended. Then all volumes get the snapshot at one point in time, or none
+   * does. `Operations.awaitEnd` returns the result; each snapshot has the ID of the operation in its label.
    * @throws `invalid_argument` for a wrong name; `conflict` if a volume is not ready
    */
   begin(ctx: Ctx, request: SnapshotRequest): Promise<OperationRecord>;

@@ -1,4 +1,6 @@
-/** The part of snapshots on the controller of a volume: it captures, commits, lists and deletes for any host. */
+/**
+ * The part of snapshots on the controller of a volume: it captures, commits, lists and deletes for any host.
+ */
 import type { Ctx } from '../../context.js';
 import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
 import { missingCapture, type PrivateCopy, type SnapshotCost } from '../../dataplane/pools/snapshots.js';

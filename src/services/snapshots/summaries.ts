@@ -27,14 +27,19 @@ export class Summaries {
     this.#deps = deps;
   }
 
-  /** Call it on the controller after the snapshots of a volume have changed. Never rejects: `check` repeats what fails. */
+  /**
+   * Call it on the controller after the snapshots of a volume have changed. Never rejects: `check` repeats
+   * what fails.
+   */
   async refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     await this.#update(ctx, volume, true).catch((err: unknown) => {
       ctx.log.debug({ volume: volume.name, err }, 'cannot record the number of snapshots yet');
     });
   }
 
-  /** Corrects all records. Call it regularly. Never rejects: a volume whose pool fails reports that itself. */
+  /**
+   * Corrects all records. Call it regularly. Never rejects: a volume whose pool fails reports that itself.
+   */
   async check(ctx: Ctx): Promise<void> {
     const own = this.#ownVolumes();
     const ids = new Set(own.map(({ id }) => id));

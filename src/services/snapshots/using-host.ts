@@ -1,4 +1,7 @@
-/** The part of a snapshot on the host that uses a volume: it pauses the writers for the host that runs the operation. */
+/**
+ * The part of a snapshot on the host that uses a volume: it pauses the writers for the host that runs the
+ * operation.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { LinkRoutes } from '../../cluster/link/link.js';
 import { sleep } from '../../lib/sleep.js';

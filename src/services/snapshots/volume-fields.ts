@@ -27,7 +27,9 @@ const snapshotSummary = z.object({
   /** Name of the one that was taken last, and its time (RFC 3339). */
   newest: z.string(),
   newestAt: z.string(),
-  /** Scheduled snapshots that do not expire, because the files of the volume have shrunk sharply after them. */
+  /**
+   * Scheduled snapshots that do not expire, because the files of the volume have shrunk sharply after them.
+   */
   drops: z
     .array(z.object({ snapshot: z.string(), fromBytes: bytes, toBytes: bytes }))
     .readonly()

@@ -13,7 +13,10 @@ declare module '../../volumes/requests/volume-service.js' {
     readonly lastSnapshot?: string;
     /** RFC 3339. */
     readonly lastSnapshotAt?: string;
-    /** Scheduled snapshots that do not expire, because the files have shrunk sharply after them; missing: none. */
+    /**
+     * Scheduled snapshots that do not expire, because the files have shrunk sharply after them; missing:
+     * none.
+     */
     readonly snapshotDrops?: NonNullable<SnapshotSummary['drops']>;
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Knows which volumes need no check. A volume is settled after a check has found nothing to do, until something happens to it: a
- * driver call, a change of its records, a Docker event, a change of its files or mounts, or reads and writes.
+ * Knows which volumes need no check. A volume is settled after a check has found nothing to do, until
+ * something happens to it: a driver call, a change of its records, a Docker event, a change of its files or
+ * mounts, or reads and writes.
  */
 
 /**
@@ -18,7 +19,10 @@ export class Changes {
   #allChangedAt = -Infinity;
   #anyChangeAt = performance.now();
 
-  /** Notes a change of the volume. Without a name, something has happened on the host that concerns no single volume. */
+  /**
+   * Notes a change of the volume. Without a name, something has happened on the host that concerns no single
+   * volume.
+   */
   note(name?: string): void {
     this.#anyChangeAt = performance.now();
     if (name === undefined) return;

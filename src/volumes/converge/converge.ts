@@ -1,9 +1,11 @@
 /**
- * Brings one volume on this host to its requested state: observe, plan, execute, and repeat until the plan is empty.
+ * Brings one volume on this host to its requested state: observe, plan, execute, and repeat until the plan is
+ * empty.
  *
  * INVARIANTS
  * - One convergence per volume at a time: the caller holds the volume's lock.
- * - Every step can be repeated. After a crash, the next driver call, change of the records or timer continues the work.
+ * - Every step can be repeated. After a crash, the next driver call, change of the records or timer continues
+ *   the work.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -50,7 +52,8 @@ export class Converger {
       if (!isNew && (await this.#repairOrReject(ctx, situation))) continue;
       const steps = planSteps(situation.wanted, situation.observed);
       if (!(await this.#tryAll(ctx, steps, situation))) return;
-      // Nobody uses a new volume yet, so a create needs no further round, unless another host has removed it meanwhile.
+      // Nobody uses a new volume yet, so a create needs no further round, unless another host has removed it
+      // meanwhile.
       if (steps.length === 0 || (isNew && this.#deps.records.isReady(situation.wanted.volume))) return;
     }
     return this.#rejectAsUnstable(name);
@@ -83,7 +86,10 @@ export class Converger {
     return reclaimVolume(ctx, this.#deps, volume, activeReplica(volume).state === 'ready' ? 'all' : 'host');
   }
 
-  /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works without it. */
+  /**
+   * Returns false if the caller wants no more steps, or if an optional step has failed: the volume works
+   * without it.
+   */
   async #tryAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<boolean> {
     try {
       await this.#executeAll(ctx, steps, situation);
@@ -116,13 +122,19 @@ export class Converger {
     }
   }
 
-  /** A step of using may write to the volume, or wait for its file system, so it ends the pause of a snapshot first. */
+  /**
+   * A step of using may write to the volume, or wait for its file system, so it ends the pause of a snapshot
+   * first.
+   */
   async #run(ctx: Ctx, step: ConvergeStep, situation: ConvergeSituation): Promise<void> {
     if (step in this.using.steps) await this.#deps.pauses.giveWay(situation.wanted.volume.name);
     await this.#execute[step](ctx, situation);
   }
 
-  /** Gives up on a volume that never settles. In a full pool, for example, a file system can become read-only again at every mount. */
+  /**
+   * Gives up on a volume that never settles. In a full pool, for example, a file system can become read-only
+   * again at every mount.
+   */
   async #rejectAsUnstable(name: string): Promise<never> {
     const text = `volume ${name} is unstable: the plugin gave up after ${String(MAX_ROUNDS)} attempts to create, mount, unmount or remove it. Check the log of the plugin, then try again`;
     const failure = new AppError('internal', text);
@@ -142,7 +154,10 @@ export class Converger {
     await this.#run(ctx, 'unmountFileSystem', situation);
   }
 
-  /** A move changes the records of a volume and of its target at once, but the cache gets them from separate watches. */
+  /**
+   * A move changes the records of a volume and of its target at once, but the cache gets them from separate
+   * watches.
+   */
   async #readVolume(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
     const { records } = this.#deps;
     const volume = records.volume(name);

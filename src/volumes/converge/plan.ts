@@ -1,10 +1,12 @@
 /**
- * Puts the two plans of a volume in order on a host that both stores and uses it: storing/plan.ts and using/plan.ts. A pure function
- * of the requested state (the records, and who holds the volume here) and of the observed state (files, containers, mounts).
+ * Puts the two plans of a volume in order on a host that both stores and uses it: storing/plan.ts and
+ * using/plan.ts. A pure function of the requested state (the records, and who holds the volume here) and of
+ * the observed state (files, containers, mounts).
  *
  * INVARIANTS
- * - Each plan uses fresh observations. It holds only steps that are possible now or after the steps before them; then
- *   converge.ts plans again. Nothing is remembered between two plans, so the plugin can be killed at any time.
+ * - Each plan uses fresh observations. It holds only steps that are possible now or after the steps before
+ *   them; then converge.ts plans again. Nothing is remembered between two plans, so the plugin can be killed
+ *   at any time.
  * - The target follows the attachment, and the device follows the target.
  * - The host releases its attachment only after its device is gone and the target admits nobody.
  */
@@ -88,7 +90,10 @@ function waitsToDetach({ volume, mounted, isUsedHere }: WantedVolume, { device }
   return volume.status === 'ready' && !mounted && (isUsedHere || device.present);
 }
 
-/** Adds the steps that belong to `next` on the host with the data. No other host can interfere with them, so they share one plan. */
+/**
+ * Adds the steps that belong to `next` on the host with the data. No other host can interfere with them, so
+ * they share one plan.
+ */
 function withLocalSteps(next: UsingStep, wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const { volume } = wanted;
   if (volume.status !== 'ready') return [next];

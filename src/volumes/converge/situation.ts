@@ -20,9 +20,14 @@ export interface ConvergeSituation {
 export interface ConvergeOptions {
   /** The mount id that the current mount call has just counted. */
   readonly newMount?: string;
-  /** The caller knows that the engine is not stopping: the device may be detached if the engine's API answers. */
+  /**
+   * The caller knows that the engine is not stopping: the device may be detached if the engine's API answers.
+   */
   readonly detachNow?: boolean;
-  /** No caller waits, so a target is started even if direct access does not need it, and an idle one is stopped. */
+  /**
+   * No caller waits, so a target is started even if direct access does not need it, and an idle one is
+   * stopped.
+   */
   readonly inBackground?: boolean;
   /**
    * After this signal aborts, no further step begins. Unlike the caller's signal, it lets the current step

@@ -1,4 +1,7 @@
-/** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
+/**
+ * Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount
+ * counts.
+ */
 import { EventEmitter, on } from 'node:events';
 import { type Ctx, withDeadline } from '../../context.js';
 import { LostDataError } from '../../dataplane/pools/pool.js';
@@ -14,11 +17,15 @@ import { explainMissingData, type DataProblem } from '../storing/data-problems.j
 import type { ConvergeOptions } from './situation.js';
 
 /**
- * After a mount, the engine may need this long until it lists the container. Mounts of earlier plugin processes need no wait:
- * if their containers are running, the engine already lists them when this process checks for the first time.
+ * After a mount, the engine may need this long until it lists the container. Mounts of earlier plugin
+ * processes need no wait: if their containers are running, the engine already lists them when this process
+ * checks for the first time.
  */
 const QUIET_MS = 60_000;
-/** While the engine copies an image's files into the volume, no container runs: a mount is not stale before this time. */
+/**
+ * While the engine copies an image's files into the volume, no container runs: a mount is not stale before
+ * this time.
+ */
 export const STALE_MOUNT_MS = 600_000;
 
 /** Converges volumes under their locks, and remembers how that has ended. */
@@ -70,8 +77,8 @@ export class VolumeWork {
   }
 
   /**
-   * Yields the name of a volume each time that a driver call or an operation has converged it, with or without success. The call
-   * does not wait for the reader. Ends when the signal aborts.
+   * Yields the name of a volume each time that a driver call or an operation has converged it, with or
+   * without success. The call does not wait for the reader. Ends when the signal aborts.
    */
   async *convergedByCalls(signal: AbortSignal): AsyncGenerator<string> {
     try {
@@ -109,7 +116,8 @@ export class VolumeWork {
 
   /**
    * Resets the mount counts of a volume that no container uses, so that it can be removed.
-   * @throws `in_use` while containers use the volume or may be starting with it, `unavailable` if the engine does not answer
+   * @throws `in_use` while containers use the volume or may be starting with it, `unavailable` if the engine
+   * does not answer
    */
   async dropStaleCounts(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { counts, engine } = this.#deps;
@@ -134,7 +142,8 @@ export class VolumeWork {
 
   /**
    * Resets the mount counts.
-   * Counts without a container remain if the plugin or the engine was killed before the engine received the answer to a mount.
+   * Counts without a container remain if the plugin or the engine was killed before the engine received the
+   * answer to a mount.
    */
   async clearStaleCounts({ log }: Ctx, { id, name }: VolumeRecord): Promise<void> {
     log.warn(
@@ -161,7 +170,10 @@ export class VolumeWork {
     }
   }
 
-  /** True if no container has the volume, but one is about to. Releasing it now would only delay that container. */
+  /**
+   * True if no container has the volume, but one is about to. Releasing it now would only delay that
+   * container.
+   */
   isAboutToBeMounted({ id, name }: VolumeRecord): boolean {
     const { counts } = this.#deps;
     return counts.expected.has(id) || (this.#pendingMounts.has(name) && counts.total(id) === 0);
@@ -171,7 +183,10 @@ export class VolumeWork {
     this.#mountedAt.set(name, performance.now());
   }
 
-  /** Milliseconds since the volume's last mount began, or since this process started if it has not mounted the volume. */
+  /**
+   * Milliseconds since the volume's last mount began, or since this process started if it has not mounted the
+   * volume.
+   */
   quietMs(name: string): number {
     return performance.now() - (this.#mountedAt.get(name) ?? 0);
   }

@@ -48,7 +48,10 @@ export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): Wa
   };
 }
 
-/** Whether TARGET_ADDRESS has changed. False while a host has the volume attached, because that host uses the old address. */
+/**
+ * Whether TARGET_ADDRESS has changed. False while a host has the volume attached, because that host uses the
+ * old address.
+ */
 export function hasOutdatedAddress(
   { node, records, targetAddress }: VolumeDeps,
   volume: VolumeRecord,

@@ -1,19 +1,20 @@
 /**
  * The VolumeDriver protocol over HTTP.
  *
- * An error is sent as `{"Err": text}` with status 200. Docker then shows `create db: text`; with any other status, it inserts
- * `VolumeDriver.Create:`. Get is different:
+ * An error is sent as `{"Err": text}` with status 200. Docker then shows `create db: text`; with any other
+ * status, it inserts `VolumeDriver.Create:`. Get is different:
  *
- * INVARIANT: Get only sends an `Err` if the volume certainly does not exist (`not_found`) or cannot exist (`invalid_argument`).
- * Docker treats ANY answer to Get that is not a volume as "no such volume": it forgets the labels, the options and the
- * containers of the volume, and even sends Remove for a volume in use. Only a closed connection means "unknown". So if Get
- * fails for another reason, the connection is closed without an answer. Docker then repeats the call up to four times within 15
- * s, WITHOUT its body. Docker also repeats the call without the body after a timeout of its own, which this process may not
- * notice. So this process always closes the connection of a Get without a body, and sends no answer.
- * The one exception is `StartingService.denyOnce`, which wants Docker to forget a volume that has no containers.
+ * INVARIANT: Get only sends an `Err` if the volume certainly does not exist (`not_found`) or cannot exist
+ * (`invalid_argument`). Docker treats ANY answer to Get that is not a volume as "no such volume": it forgets
+ * the labels, the options and the containers of the volume, and even sends Remove for a volume in use. Only a
+ * closed connection means "unknown". So if Get fails for another reason, the connection is closed without an
+ * answer. Docker then repeats the call up to four times within 15 s, WITHOUT its body. Docker also repeats
+ * the call without the body after a timeout of its own, which this process may not notice. So this process
+ * always closes the connection of a Get without a body, and sends no answer. The one exception is
+ * `StartingService.denyOnce`, which wants Docker to forget a volume that has no containers.
  *
- * The signal of a call aborts after the time limit, or if the client disconnects before the answer. The call must then undo
- * what it has done (see VolumeService.mount).
+ * The signal of a call aborts after the time limit, or if the client disconnects before the answer. The call
+ * must then undo what it has done (see VolumeService.mount).
  */
 import { randomUUID } from 'node:crypto';
 import express, { type ErrorRequestHandler, type Express, type Request, type Response } from 'express';
@@ -43,7 +44,9 @@ const changingCalls = new Set(
 );
 const getPath = '/VolumeDriver.Get';
 
-/** Shorter than Docker's own limit for the call, so that the user sees the reason instead of only a timeout. */
+/**
+ * Shorter than Docker's own limit for the call, so that the user sees the reason instead of only a timeout.
+ */
 function timeoutOf(path: string): number {
   return ['/VolumeDriver.Create', '/VolumeDriver.Mount'].includes(path) ? 110_000 : 50_000;
 }
@@ -77,7 +80,10 @@ function bodyOf(request: Request): Buffer | undefined {
   return Buffer.isBuffer(body) ? body : undefined;
 }
 
-/** Rejects repeated calls without a body. During the start, the error names what the first call is waiting for. */
+/**
+ * Rejects repeated calls without a body. During the start, the error names what the first call is waiting
+ * for.
+ */
 function rejectRepeated(deps: RouterDeps, path: string, body: Buffer | undefined): void {
   if (path === getPath && isEmptyBody(body)) {
     throw new AppError(
@@ -203,7 +209,10 @@ function createEndpoints(service: VolumeService): Readonly<Record<string, Endpoi
   };
 }
 
-/** Runs a call, which also succeeds if the volume does not exist: Docker repeats a call when it has not received the answer. */
+/**
+ * Runs a call, which also succeeds if the volume does not exist: Docker repeats a call when it has not
+ * received the answer.
+ */
 async function ignoreAbsence(call: () => Promise<void>): Promise<Answer> {
   try {
     await call();
@@ -288,7 +297,10 @@ function toListed(view: VolumeListEntry): VolumeMessage {
   return { Name: view.name, Mountpoint: view.mountpoint, CreatedAt: view.createdAt };
 }
 
-/** For Get: Docker shows this mountpoint unchanged, so it is the path on the host. Docker translates all other mountpoints. */
+/**
+ * For Get: Docker shows this mountpoint unchanged, so it is the path on the host. Docker translates all other
+ * mountpoints.
+ */
 function toInspected(view: VolumeView): VolumeMessage {
   return { ...toListed(view), Mountpoint: view.hostMountpoint ?? '', Status: { ...view.status } };
 }

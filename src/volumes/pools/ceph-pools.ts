@@ -145,8 +145,10 @@ export class CephPools {
   }
 
   /**
-   * Checks the pool and the permissions, and adds it to the cluster. If it exists, it gets the new key and monitors. Returns what the user should know.
-   * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken; `unavailable`
+   * Checks the pool and the permissions, and adds it to the cluster. If it exists, it gets the new key and
+   * monitors. Returns what the user should know.
+   * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken;
+   * `unavailable`
    */
   create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
     const { ceph, node, records } = this.#deps;
@@ -165,7 +167,10 @@ export class CephPools {
     });
   }
 
-  /** True if this host can read from a pool. That costs one call. After a failed write test, it repeats that test instead. */
+  /**
+   * True if this host can read from a pool. That costs one call. After a failed write test, it repeats that
+   * test instead.
+   */
   async isReachable(ctx: Ctx, name: string): Promise<boolean> {
     const pool = this.#known(name);
     if (!pool) return false;
@@ -193,7 +198,9 @@ export class CephPools {
   }
 
   /**
-   * Resolves with true if this host cannot write to the pool, but the other one can. Both run the same test at the same time, so a fault of Ceph or of one image causes no failover. While no volume stalls and the pool answers, this costs one read.
+   * Resolves with true if this host cannot write to the pool, but the other one can. Both run the same test
+   * at the same time, so a fault of Ceph or of one image causes no failover. While no volume stalls and the
+   * pool answers, this costs one read.
    */
   async isCutOff(ctx: Ctx, name: string, other: string): Promise<boolean> {
     const { ceph, link } = this.#deps;
@@ -203,7 +210,8 @@ export class CephPools {
       const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, CUT_OFF_MS));
       if ((await reading.catch(() => null)) !== null) return false;
     }
-    // A full pool stops all hosts. In an unusable one, only the Ceph client or its key may be broken, while the mounted volumes work.
+    // A full pool stops all hosts. In an unusable one, only the Ceph client or its key may be broken, while
+    // the mounted volumes work.
     if (!['unreachable', 'slow'].includes((await this.#checkHere(pool)).state)) return false;
     const [writesHere, writesThere] = await Promise.all([
       this.#testWrites(pool),
@@ -218,7 +226,8 @@ export class CephPools {
   }
 
   /**
-   * Removes an empty pool from the cluster, also if its Ceph does not answer. Returns what the user should know.
+   * Removes an empty pool from the cluster, also if its Ceph does not answer. Returns what the user should
+   * know.
    * @param force first removes the records of its volumes, for a Ceph that is lost
    * @throws `in_use` if it has volumes; `conflict` for `force` while a host reaches the pool
    */

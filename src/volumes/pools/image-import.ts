@@ -2,8 +2,10 @@
  * Turns an RBD image that exists into a volume, without a copy.
  *
  * INVARIANTS
- * - The record says `ready` and `formatted` from its start. So no plan creates, formats or deletes the data, whatever fails here.
- * - The record comes before the image gets its new name. After a crash in between, the same command finishes the import.
+ * - The record says `ready` and `formatted` from its start. So no plan creates, formats or deletes the data,
+ *   whatever fails here.
+ * - The record comes before the image gets its new name. After a crash in between, the same command finishes
+ *   the import.
  */
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
@@ -49,7 +51,8 @@ export type ImageImport = z.infer<typeof imageImportShape>;
 const FIXED_OPTIONS = ['size', 'fs', 'mkfs', 'uid', 'gid', 'mode', 'provision', 'from'];
 
 /**
- * Imports the image, and mounts it once. Succeeds if it is that volume already. Returns what the user should know.
+ * Imports the image, and mounts it once. Succeeds if it is that volume already. Returns what the user should
+ * know.
  * @throws `invalid_argument`, `not_found`, `in_use`, `conflict`: then nothing has changed; `unavailable`
  */
 export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<string[]> {

@@ -102,7 +102,10 @@ export class PoolService {
     deps.link.serveRequest(life, poolsRoute, () => this.#describeAll());
   }
 
-  /** Lists the Ceph pools and the pools of all hosts. For a host that does not answer, it shows what that host has last recorded. */
+  /**
+   * Lists the Ceph pools and the pools of all hosts. For a host that does not answer, it shows what that host
+   * has last recorded.
+   */
   async list(ctx: Ctx): Promise<PoolView[]> {
     const { cephPools, node, records } = this.#deps;
     const others = records.nodeRecords().filter(({ id }) => id !== node);
@@ -245,13 +248,19 @@ export class PoolService {
     });
   }
 
-  /** Returns the pools of this host whose image or device is not mounted, or whose image was moved, from memory. */
+  /**
+   * Returns the pools of this host whose image or device is not mounted, or whose image was moved, from
+   * memory.
+   */
   unmounted(): string[] {
     const { mounts } = this.#deps;
     return mounts.sources().flatMap(({ pool }) => (mounts.isAvailable(pool) ? [] : [pool]));
   }
 
-  /** Says which pools of this host cannot be mounted, have lost their image, or are in memory. Each text has its remedy. */
+  /**
+   * Says which pools of this host cannot be mounted, have lost their image, or are in memory. Each text has
+   * its remedy.
+   */
   async problems(): Promise<string[]> {
     const { mounts, paths } = this.#deps;
     const ofSources = mounts.sources().map(async ({ pool }) => {

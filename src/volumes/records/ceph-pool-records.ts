@@ -91,7 +91,8 @@ export class CephPoolRecords {
 
   /**
    * Deletes the record, unless a volume has changed since `check` has seen all of them.
-   * @param check gets the volumes in shared state, with those in the trash, and prevents the removal by throwing
+   * @param check gets the volumes in shared state, with those in the trash, and prevents the removal by
+   * throwing
    */
   async delete(ctx: Ctx, name: string, check: (volumes: readonly VolumeRecord[]) => void): Promise<boolean> {
     const conditions: Comparison[] = [];

@@ -1,8 +1,9 @@
 /**
  * Reads and changes what the record of a volume says about its growth. Pure functions.
  *
- * A growth passes three sizes, each of which only rises: `wantedBytes` (a user or autogrow), the `sizeBytes` of the replica (the host
- * that stores it), and its `fileSystemBytes` (the host that mounts it). The only exception: `wantedBytes` is reset if the pool refuses the size.
+ * A growth passes three sizes, each of which only rises: `wantedBytes` (a user or autogrow), the `sizeBytes`
+ * of the replica (the host that stores it), and its `fileSystemBytes` (the host that mounts it). The only
+ * exception: `wantedBytes` is reset if the pool refuses the size.
  */
 import { formatSize } from '../../lib/size.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

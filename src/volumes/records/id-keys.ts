@@ -1,6 +1,6 @@
 /**
- * Each volume outside of the trash has one key that contains its ID, so that a transaction can check that an ID is not in use: the key
- * of its target, or a marker if its pool is shared.
+ * Each volume outside of the trash has one key that contains its ID, so that a transaction can check that an
+ * ID is not in use: the key of its target, or a marker if its pool is shared.
  */
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordedChange } from '../../cluster/state/record-cache.js';

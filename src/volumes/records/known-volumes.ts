@@ -19,7 +19,10 @@ import { isBookkeeping, replicaOn } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
-/** Returns what users have set for a host. An unreadable record counts as empty, so that the host still gets volumes. */
+/**
+ * Returns what users have set for a host. An unreadable record counts as empty, so that the host still gets
+ * volumes.
+ */
 export function nodeSettingsOf(cache: Pick<RecordCache, 'get'>, node: string): NodeSettingsRecord {
   const entry = cache.get(keys.nodeSettings(node));
   return (entry && records.nodeSettings.decodeOrNull(entry)) ?? nothingSet;
@@ -34,7 +37,9 @@ export class KnownVolumes {
     this.cache = cache;
   }
 
-  /** False until the cache has received all records. Until then, etcd may have records that the cache lacks. */
+  /**
+   * False until the cache has received all records. Until then, etcd may have records that the cache lacks.
+   */
   get complete(): boolean {
     return this.cache.complete;
   }
@@ -95,7 +100,10 @@ export class KnownVolumes {
     return this.cache.get(keys.attachment(volumeId))?.modRevision === 0;
   }
 
-  /** Whether any record mentions this id, even a damaged one. Keys of volume records contain no id, so this searches their text. */
+  /**
+   * Whether any record mentions this id, even a damaged one. Keys of volume records contain no id, so this
+   * searches their text.
+   */
   hasRecordOf(volumeId: string): boolean {
     if (this.cache.get(keys.target(volumeId)) ?? this.cache.get(keys.attachment(volumeId))) return true;
     return this.cache.list(keys.volumes).some(({ value }) => value.includes(`"${volumeId}"`));
@@ -113,7 +121,10 @@ export class KnownVolumes {
     return [...new Set([...here.map(({ volume }) => volume), ...stored.map(({ name }) => name)])].sort();
   }
 
-  /** Volumes whose record is damaged or was written by a newer version. They exist, so they must still be listed. */
+  /**
+   * Volumes whose record is damaged or was written by a newer version. They exist, so they must still be
+   * listed.
+   */
   unreadableVolumes(): UnreadableVolume[] {
     return this.cache.list(keys.volumes).flatMap((entry) => {
       try {
@@ -202,7 +213,10 @@ export class KnownVolumes {
     return nodeSettingsOf(this.cache, node).drained;
   }
 
-  /** Whether the node's pool has data of a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
+  /**
+   * Whether the node's pool has data of a ready volume. Ignores damaged records, so that they do not prevent
+   * new volumes.
+   */
   isPoolUsed(node: string, pool: string): boolean {
     const hasData = (replica: ReplicaRecord) =>
       replica.node === node && replica.pool === pool && replica.state !== 'creating';
@@ -268,7 +282,9 @@ export interface UnreadableVolume {
   readonly reason: string;
 }
 
-/** Returns 1970 if the time is invalid: Docker rejects the complete list of volumes if one time is invalid. */
+/**
+ * Returns 1970 if the time is invalid: Docker rejects the complete list of volumes if one time is invalid.
+ */
 function createdAtOf({ value }: Entry): string {
   const text = /"createdAt":\s*"([^"]*)"/.exec(value)?.[1] ?? '';
   return new Date(Number.isNaN(Date.parse(text)) ? 0 : text).toISOString();

@@ -1,6 +1,7 @@
 /**
- * Measures how long other nodes have been unavailable. A node is alive while the key `alive/<node>` exists, which etcd deletes
- * when its lease expires. The time since then comes from a monotonic clock, so wrong wall clocks do no harm.
+ * Measures how long other nodes have been unavailable. A node is alive while the key `alive/<node>` exists,
+ * which etcd deletes when its lease expires. The time since then comes from a monotonic clock, so wrong wall
+ * clocks do no harm.
  */
 import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
@@ -26,7 +27,10 @@ export class Liveness {
     });
   }
 
-  /** Returns for how long the node has been unavailable: 0 while it is alive, and null before etcd has answered for the first time. */
+  /**
+   * Returns for how long the node has been unavailable: 0 while it is alive, and null before etcd has
+   * answered for the first time.
+   */
   unavailableMs(node: string): number | null {
     if (this.#snapshotAt === null) return null;
     if (this.#alive.has(node)) return 0;
@@ -56,7 +60,10 @@ export class Liveness {
     this.#watch.close();
   }
 
-  /** A new list restarts the measured time of missing nodes: while etcd was unavailable, no node could renew its lease. */
+  /**
+   * A new list restarts the measured time of missing nodes: while etcd was unavailable, no node could renew
+   * its lease.
+   */
   #follow(event: WatchEvent): void {
     const now = performance.now();
     if (event.type === 'snapshot') {
@@ -80,7 +87,10 @@ export class Liveness {
   }
 }
 
-/** Whether the node has been unavailable for at least `forMs`. False also before etcd has answered for the first time. */
+/**
+ * Whether the node has been unavailable for at least `forMs`. False also before etcd has answered for the
+ * first time.
+ */
 export function isUnavailable(liveness: Pick<Liveness, 'unavailableMs'>, node: string, forMs = 1): boolean {
   return (liveness.unavailableMs(node) ?? 0) >= forMs;
 }

@@ -1,8 +1,9 @@
 /**
  * Reads and changes what the record of a volume says about its move. Pure functions.
  *
- * The replicas pass these states: [old ready, new creating] while the data is copied, [new cutover, old deleting] after the switch,
- * [new ready, old deleting] when the new host has accepted the data, and [new ready] at the end.
+ * The replicas pass these states: [old ready, new creating] while the data is copied, [new cutover, old
+ * deleting] after the switch, [new ready, old deleting] when the new host has accepted the data, and [new
+ * ready] at the end.
  */
 import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { activeReplica, withActiveReplica } from './volume.js';
@@ -23,7 +24,10 @@ export function isAt(
   return (replica.node ?? node) === node && replica.pool === pool;
 }
 
-/** True from the switch of a move until the new host has accepted the data. Nobody has written to the volume in that time. */
+/**
+ * True from the switch of a move until the new host has accepted the data. Nobody has written to the volume
+ * in that time.
+ */
 export function isInCutover(volume: VolumeRecord): boolean {
   return activeReplica(volume).state === 'cutover';
 }

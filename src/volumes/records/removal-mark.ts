@@ -30,8 +30,9 @@ export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node 
 }
 
 /**
- * Returns the record with the status `removing`. In a shared pool, the first mark decides about the trash. Otherwise a suspended
- * controller without a trash could delete data that its successor has kept, and that a user has restored.
+ * Returns the record with the status `removing`. In a shared pool, the first mark decides about the trash.
+ * Otherwise a suspended controller without a trash could delete data that its successor has kept, and that a
+ * user has restored.
  */
 export function withMark(
   volume: VolumeRecord,

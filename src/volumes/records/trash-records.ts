@@ -1,6 +1,7 @@
 /**
- * The records of deleted volumes. The record of a volume moves between the key with its name and the key with its ID in one
- * transaction. A restore and a purge both compare the record in the trash, so only one of them succeeds.
+ * The records of deleted volumes. The record of a volume moves between the key with its name and the key with
+ * its ID in one transaction. A restore and a purge both compare the record in the trash, so only one of them
+ * succeeds.
  */
 import type { Ctx } from '../../context.js';
 import { keys } from '../../cluster/state/keys.js';
@@ -81,7 +82,10 @@ export class TrashRecords {
     });
   }
 
-  /** Moves the record of a volume into the trash, which frees its name. Pass the record that the cache has now. */
+  /**
+   * Moves the record of a volume into the trash, which frees its name. Pass the record that the cache has
+   * now.
+   */
   moveIn(ctx: Ctx, volume: VolumeRecord, deletion: DeletionMark): Promise<boolean> {
     const key = keys.volume(volume.name);
     return this.#transact(ctx, {
@@ -95,7 +99,10 @@ export class TrashRecords {
     });
   }
 
-  /** Replaces a record in the trash with those of the restored volume. Fails also if its name is taken, and during a teardown. */
+  /**
+   * Replaces a record in the trash with those of the restored volume. Fails also if its name is taken, and
+   * during a teardown.
+   */
   moveOut(
     ctx: Ctx,
     deleted: DeletedVolume,
@@ -149,7 +156,10 @@ export class TrashRecords {
     });
   }
 
-  /** Removes a record from the trash. Without `known`, it confirms that shared state has no record of the volume at all. */
+  /**
+   * Removes a record from the trash. Without `known`, it confirms that shared state has no record of the
+   * volume at all.
+   */
   drop(ctx: Ctx, volumeId: string, known: DeletedVolume | null): Promise<boolean> {
     return this.#transact(ctx, {
       if: stillDeleted(volumeId, known),

@@ -1,6 +1,6 @@
 /**
- * Gives a service typed access to its fields in the record of a volume. The codec of that record does not know
- * them, and keeps them as they are.
+ * Gives a service typed access to its fields in the record of a volume. The codec of that record does not
+ * know them, and keeps them as they are.
  */
 import { z } from 'zod';
 import type { VolumeRecord } from '../../cluster/state/records.js';

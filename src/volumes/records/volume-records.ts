@@ -1,6 +1,7 @@
 /**
- * All operations on volume records. One transaction covers all records that a change touches, and fails if another host has
- * changed them. When a write returns, this host's cache contains the change. It is also on disk, unless saving failed.
+ * All operations on volume records. One transaction covers all records that a change touches, and fails if
+ * another host has changed them. When a write returns, this host's cache contains the change. It is also on
+ * disk, unless saving failed.
  */
 import type { Ctx } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';
@@ -92,7 +93,8 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * What the host that stores the volume reports about it; null: no problem, or the host does not run. The last report of a stopped host may be outdated: perhaps it had started once without the disk of its pool.
+   * What the host that stores the volume reports about it; null: no problem, or the host does not run. The
+   * last report of a stopped host may be outdated: perhaps it had started once without the disk of its pool.
    */
   async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
     const node = controllerOf(volume);
@@ -105,13 +107,18 @@ export class VolumeRecords extends KnownVolumes {
     return problem ? { node: this.nodeName(node), problem, isLost } : null;
   }
 
-  /** Stores the cluster's default placement options, written as in the setting PLACEMENT. Empty options remove the default. */
+  /**
+   * Stores the cluster's default placement options, written as in the setting PLACEMENT. Empty options remove
+   * the default.
+   */
   async setDefaultPlacement(ctx: Ctx, options: string): Promise<void> {
     const value = records.placement.encode({ schema: 1, options });
     await this.#transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
   }
 
-  /** Whether shared state has neither a volume with this ID nor an attachment of it. Does not use the cache. */
+  /**
+   * Whether shared state has neither a volume with this ID nor an attachment of it. Does not use the cache.
+   */
   async isGone(ctx: Ctx, volumeId: string): Promise<boolean> {
     for (const key of [...idKeys(volumeId), keys.attachment(volumeId)])
       if ((await this.#state.get(ctx, key)) !== null) return false;
@@ -146,8 +153,9 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Removes the records of a volume that its host has not finished creating. An eviction record tells that host to delete the
-   * volume's files as soon as it can. Returns false if the volume is ready, or changed at the same time.
+   * Removes the records of a volume that its host has not finished creating. An eviction record tells that
+   * host to delete the volume's files as soon as it can. Returns false if the volume is ready, or changed at
+   * the same time.
    */
   async abandon(ctx: Ctx, { name, id }: VolumeKey): Promise<boolean> {
     await this.fetch(ctx, name);
@@ -183,7 +191,8 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Changes where the data of a volume is, together with the record of its target. Returns false if `change` returns null.
+   * Changes where the data of a volume is, together with the record of its target. Returns false if `change`
+   * returns null.
    * @throws what `change` throws
    */
   async relocate(
@@ -208,8 +217,10 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Gives a volume another name, in one transaction. Its data and its snapshots are stored by its ID, so they stay where they are.
-   * @throws `not_found`; `conflict` if the name is taken; `in_use` while it is attached; `unavailable` while an operation has it
+   * Gives a volume another name, in one transaction. Its data and its snapshots are stored by its ID, so they
+   * stay where they are.
+   * @throws `not_found`; `conflict` if the name is taken; `in_use` while it is attached; `unavailable` while
+   * an operation has it
    */
   async rename(ctx: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
     const [key, newKey] = [keys.volume(name), keys.volume(newName)];
@@ -237,8 +248,8 @@ export class VolumeRecords extends KnownVolumes {
 
   /**
    * Reserves the volume for an operation, or changes how that operation holds it.
-   * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for an exclusive hold of a
-   * volume that is attached
+   * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for
+   * an exclusive hold of a volume that is attached
    */
   async reserve(ctx: Ctx, { name, id }: VolumeKey, reservation: Reservation): Promise<void> {
     const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
@@ -338,8 +349,10 @@ export class VolumeRecords extends KnownVolumes {
 
   /**
    * Records that the node has the volume attached.
-   * @param last the CHAP account of the node's last attachment, which is reused if no other node has attached the volume since
-   * @throws `in_use` if another node has the volume attached, `conflict` while the cluster is being taken down
+   * @param last the CHAP account of the node's last attachment, which is reused if no other node has attached
+   * the volume since
+   * @throws `in_use` if another node has the volume attached, `conflict` while the cluster is being taken
+   * down
    */
   async attach(ctx: Ctx, name: string, node: string, last?: Admission): Promise<void> {
     const attachmentKey = keys.attachment(this.#existing(name).id);
@@ -362,8 +375,9 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Replaces `from`, the attachment of another node, with one for `node` that has a new epoch. Returns false if its holder is
-   * alive, or if the attachment or the volume has changed. It works only while etcd has a majority.
+   * Replaces `from`, the attachment of another node, with one for `node` that has a new epoch. Returns false
+   * if its holder is alive, or if the attachment or the volume has changed. It works only while etcd has a
+   * majority.
    */
   async takeOver(ctx: Ctx, name: string, node: string, from: AttachmentRecord): Promise<boolean> {
     return this.handOver(ctx, { ...from, volume: name }, node, [isAbsent(keys.alive(from.node))]);
@@ -387,7 +401,10 @@ export class VolumeRecords extends KnownVolumes {
     await this.cache.assume(keys.attachment(attachment.volumeId), records.attachment.encode(attachment));
   }
 
-  /** Records an attachment that shared state lacks, or replaces an outdated one. Returns false if the records have changed. */
+  /**
+   * Records an attachment that shared state lacks, or replaces an outdated one. Returns false if the records
+   * have changed.
+   */
   async reattach(ctx: Ctx, volume: VolumeRecord, attachment: AttachmentRecord): Promise<boolean> {
     const now = this.volume(volume.name);
     if (now?.id !== volume.id || now.status !== volume.status || now.epoch !== volume.epoch) return false;
@@ -398,7 +415,10 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /** The node's eviction records, by volume id: volumes that it lost while it was unavailable, or did not finish creating. */
+  /**
+   * The node's eviction records, by volume id: volumes that it lost while it was unavailable, or did not
+   * finish creating.
+   */
   async evictedFrom(ctx: Ctx, node: string): Promise<ReadonlyMap<string, EvictionRecord>> {
     const { entries } = await this.#state.range(ctx, keys.evictionsOf(node));
     return new Map(decodeAll(records.eviction, entries).map((eviction) => [eviction.volumeId, eviction]));
@@ -438,11 +458,11 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Removes the records of a volume whose data is on a host that left the cluster, because that host cannot remove them.
-   * Another host that had the volume attached gets an eviction record, and removes its device.
+   * Removes the records of a volume whose data is on a host that left the cluster, because that host cannot
+   * remove them. Another host that had the volume attached gets an eviction record, and removes its device.
    *
-   * Returns false if the host is in the cluster, if the volume is attached to a live node other than `node` (the caller's), or
-   * if a record changed at the same time.
+   * Returns false if the host is in the cluster, if the volume is attached to a live node other than `node`
+   * (the caller's), or if a record changed at the same time.
    */
   async removeWithoutHost(ctx: Ctx, { name, id }: VolumeKey, node: string): Promise<boolean> {
     const volume = this.volume(name);
@@ -464,7 +484,10 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /** Repeats `decide` and the write while other hosts change the same records. Null: there is nothing to write. */
+  /**
+   * Repeats `decide` and the write while other hosts change the same records. Null: there is nothing to
+   * write.
+   */
   async #retry(ctx: Ctx, touched: readonly string[], decide: () => Decision | null): Promise<void> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const decision = decide();

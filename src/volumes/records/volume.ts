@@ -15,11 +15,14 @@ import {
 } from '../../cluster/state/records.js';
 import type { VolumeSpec } from '../../config/volume-options/options.js';
 
-/** The engine validates names only for its own `local` driver: names like `../x` and `a b` reach this code. */
+/**
+ * The engine validates names only for its own `local` driver: names like `../x` and `a b` reach this code.
+ */
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
 
 /**
- * Checks the name of a volume, and returns it. It needs two characters, because the Docker CLI reads `-v x:/data` as a Windows drive.
+ * Checks the name of a volume, and returns it. It needs two characters, because the Docker CLI reads `-v
+ * x:/data` as a Windows drive.
  * @throws AppError `invalid_argument`
  */
 export function parseVolumeName(name: string): string {
@@ -34,7 +37,10 @@ export function parseVolumeName(name: string): string {
 const IQN_PREFIX = 'iqn.2016-09.com.openebs';
 const ID_CHARACTERS = 'abcdefghijklmnopqrstuvwxyz0123456789';
 
-/** Creates an ID that matches VOLUME_ID. IQNs, files and containers use IDs, because names can be long and contain capital letters. */
+/**
+ * Creates an ID that matches VOLUME_ID. IQNs, files and containers use IDs, because names can be long and
+ * contain capital letters.
+ */
 export function newVolumeId(): string {
   const characters = Array.from(randomBytes(9), (byte) => ID_CHARACTERS[byte % ID_CHARACTERS.length] ?? '');
   return `v${characters.join('')}`;
@@ -51,7 +57,10 @@ export function withActiveReplica(volume: VolumeRecord, changes: Partial<Replica
   return { ...volume, replicas: [{ ...active, ...changes }, ...others] };
 }
 
-/** The node that stores the active replica; null if its pool belongs to no host. Storing is not using: see `KnownVolumes.usedBy`. */
+/**
+ * The node that stores the active replica; null if its pool belongs to no host. Storing is not using: see
+ * `KnownVolumes.usedBy`.
+ */
 export function storingNode(volume: VolumeRecord): string | null {
   return activeReplica(volume).node;
 }
@@ -67,8 +76,8 @@ export function replicaOn({ replicas }: VolumeRecord, node: string): ReplicaReco
 }
 
 /**
- * True if the active replica is in a shared pool, so that any host may become its controller. Unlike `Pool.hasHost`,
- * this is also right on a host that lacks the record of the pool.
+ * True if the active replica is in a shared pool, so that any host may become its controller. Unlike
+ * `Pool.hasHost`, this is also right on a host that lacks the record of the pool.
  */
 export function isShared(volume: VolumeRecord): boolean {
   return storingNode(volume) === null;
@@ -89,7 +98,10 @@ export function isReachableFrom(volume: VolumeRecord, node: string): boolean {
   return isShared(volume) || isStoredOn(volume, node);
 }
 
-/** The node that runs the storing plan: the one with the data, or in a shared pool the last one that has attached it or asked for a change. */
+/**
+ * The node that runs the storing plan: the one with the data, or in a shared pool the last one that has
+ * attached it or asked for a change.
+ */
 export function controllerOf(volume: VolumeRecord): string | null {
   const { node, controller = null } = activeReplica(volume);
   return node ?? controller;
@@ -101,14 +113,17 @@ export function isControlledBy(volume: VolumeRecord, node: string): boolean {
 }
 
 /**
- * Lets this node run the storing plan if the pool is shared. Write it together with the request that needs the plan: then no request
- * waits for a host that is unavailable.
+ * Lets this node run the storing plan if the pool is shared. Write it together with the request that needs
+ * the plan: then no request waits for a host that is unavailable.
  */
 export function withController(volume: VolumeRecord, node: string): VolumeRecord {
   return isShared(volume) ? withActiveReplica(volume, { controller: node }) : volume;
 }
 
-/** True if an operation on this node keeps the volume mounted. Such an operation is a holder, as a container is. */
+/**
+ * True if an operation on this node keeps the volume mounted. Such an operation is a holder, as a container
+ * is.
+ */
 export function isHeldByOperation({ reservation }: VolumeRecord, node: string): boolean {
   return reservation?.hold === 'mounted' && reservation.node === node;
 }
@@ -158,7 +173,10 @@ export function attachmentWith(volume: VolumeRecord, node: string, served: Admis
   return { ...newAttachmentRecord({ ...volume, epoch: epoch - 1 }, node), ...account };
 }
 
-/** Creates an attachment with the next epoch. It has a new CHAP account, so that a host with an earlier one cannot log in again. */
+/**
+ * Creates an attachment with the next epoch. It has a new CHAP account, so that a host with an earlier one
+ * cannot log in again.
+ */
 export function newAttachmentRecord(volume: VolumeRecord, node: string): AttachmentRecord {
   const epoch = volume.epoch + 1;
   return {
@@ -174,7 +192,10 @@ export function newAttachmentRecord(volume: VolumeRecord, node: string): Attachm
   };
 }
 
-/** The volume's record with this attachment as its newest. Its host becomes the controller, so schedules run where the volume is used. */
+/**
+ * The volume's record with this attachment as its newest. Its host becomes the controller, so schedules run
+ * where the volume is used.
+ */
 export function withAttachment(
   volume: VolumeRecord,
   { node, epoch, attachedAt }: AttachmentRecord,
@@ -196,7 +217,8 @@ export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): numbe
 
 /**
  * True if two records of a volume differ, but only in the fields of services, or in a reservation that holds
- * nothing. No plan reads these fields. A check of the volume would only take the lock that the operation which changed them needs.
+ * nothing. No plan reads these fields. A check of the volume would only take the lock that the operation
+ * which changed them needs.
  */
 export function isBookkeeping(before: VolumeRecord, now: VolumeRecord): boolean {
   const plannedOf = (volume: VolumeRecord) =>

@@ -1,6 +1,7 @@
 /**
- * The part of a create that is special to `-o from=`. A clone is a new volume on the host and in the pool of its origin. Its record
- * begins the operation that copies the data (services/snapshots/clone.ts), because that can take longer than Docker waits.
+ * The part of a create that is special to `-o from=`. A clone is a new volume on the host and in the pool of
+ * its origin. Its record begins the operation that copies the data (services/snapshots/clone.ts), because
+ * that can take longer than Docker waits.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -65,7 +66,8 @@ export async function readNewClone(
 
 /**
  * Returns the origin of a new clone.
- * @throws `not_found`; `invalid_argument` if the options do not fit it; `unavailable` if its host is; `conflict` if that is drained
+ * @throws `not_found`; `invalid_argument` if the options do not fit it; `unavailable` if its host is;
+ * `conflict` if that is drained
  */
 export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Promise<VolumeRecord> {
   const { liveness, node, records } = deps;
@@ -113,7 +115,10 @@ export function asCloneOf(volume: VolumeRecord, origin: VolumeRecord): VolumeRec
   return { ...volume, cloning: { originId: origin.id } };
 }
 
-/** Returns the operation that copies the data of a new clone. It reserves no volume, so that the origin stays free for others. */
+/**
+ * Returns the operation that copies the data of a new clone. It reserves no volume, so that the origin stays
+ * free for others.
+ */
 export function newCloneOperation(clone: VolumeRecord, node: string): OperationRecord {
   const parameters: VolumeKey = { name: clone.name, id: clone.id };
   return newOperationRecord({ kind: CLONE_OPERATION, subject: clone.name, volumes: [], node, parameters });
@@ -124,7 +129,10 @@ export function isBeingCopied(volume: VolumeRecord | null): boolean {
   return volume?.status === 'creating' && volume.cloning !== undefined && volume.failure === undefined;
 }
 
-/** Waits while the data of a clone is being copied. Returns false if the signal has aborted first, or if its host is unavailable. */
+/**
+ * Waits while the data of a clone is being copied. Returns false if the signal has aborted first, or if its
+ * host is unavailable.
+ */
 export async function waitUntilCopied(
   { signal }: Ctx,
   { liveness, node, records }: Deps,

@@ -1,12 +1,14 @@
 /**
- * Creates volumes: chooses the host that stores the data, writes the records, and waits until that host has created the volume.
+ * Creates volumes: chooses the host that stores the data, writes the records, and waits until that host has
+ * created the volume.
  *
  * INVARIANTS
- * - The name is the key: if several hosts create one name at once, one of them creates the volume and the others wait for it.
- * - The records, which name the chosen host, are written first. That host then creates the volume (upkeep.ts), even if the
- *   requesting host fails.
- * - If a host fails or is too slow, one transaction removes the records, unless the volume is ready by then. The host deletes
- *   its files as soon as it can (leftovers.ts).
+ * - The name is the key: if several hosts create one name at once, one of them creates the volume and the
+ *   others wait for it.
+ * - The records, which name the chosen host, are written first. That host then creates the volume
+ *   (upkeep.ts), even if the requesting host fails.
+ * - If a host fails or is too slow, one transaction removes the records, unless the volume is ready by then.
+ *   The host deletes its files as soon as it can (leftovers.ts).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
@@ -33,7 +35,10 @@ import { asCloneOf, checkOrigin, newCloneOperation, waitUntilCopied } from './cl
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
 import type { ServiceOptions } from '../../config/volume-options/volume-option.js';
 
-/** How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as unavailable. */
+/**
+ * How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as
+ * unavailable.
+ */
 const HOST_MS = 25_000;
 /**
  * After this time the create succeeds, and the copy of a clone continues, because Docker may wait only 30 s.
@@ -59,7 +64,8 @@ interface PendingCreate {
 /**
  * Creates the volume, and waits until it is ready, except for a clone whose copy takes long.
  * The caller holds the volume's lock. If a host cannot create the volume, the next one gets it.
- * @throws `conflict` if the volume exists with other options or is being removed, `unavailable` if no host can store it
+ * @throws `conflict` if the volume exists with other options or is being removed, `unavailable` if no host
+ * can store it
  */
 export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolume): Promise<void> {
   const { records } = deps;
@@ -90,7 +96,10 @@ function mayChooseAgain({ signal }: Ctx, deps: ServiceDeps, request: NewVolume):
   return isPlaced(deps, request) && !signal.aborted;
 }
 
-/** Writes the records, unless the volume exists. Null: try again, because another host was faster, or has removed the volume. */
+/**
+ * Writes the records, unless the volume exists. Null: try again, because another host was faster, or has
+ * removed the volume.
+ */
 async function begin(
   ctx: Ctx,
   deps: ServiceDeps,
@@ -119,7 +128,10 @@ function rejectIfDifferent(
     throw new AppError('conflict', `volume ${name} already exists with other options: ${difference}`);
 }
 
-/** A volume that has grown or was updated still matches the options with which it was created, for example in a Compose file. */
+/**
+ * A volume that has grown or was updated still matches the options with which it was created, for example in
+ * a Compose file.
+ */
 function differenceTo(
   existing: VolumeRecord,
   spec: VolumeSpec,
@@ -193,7 +205,10 @@ function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): Vo
 
 type TargetPlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'targetAddress' | 'targetPorts'>;
 
-/** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */
+/**
+ * Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller
+ * holds PLACEMENT_LOCK.
+ */
 export async function planTargetRecord(
   deps: TargetPlaceDeps,
   volume: VolumeRecord,
@@ -203,8 +218,8 @@ export async function planTargetRecord(
 }
 
 /**
- * Chooses the address and port of a new target. For another host this is only a proposal: that host chooses another port if
- * this one is in use, or outside its own TARGET_PORTS.
+ * Chooses the address and port of a new target. For another host this is only a proposal: that host chooses
+ * another port if this one is in use, or outside its own TARGET_PORTS.
  */
 async function placeOn(
   { node: here, records, targetAddress, targetPorts: ports }: TargetPlaceDeps,
@@ -235,8 +250,8 @@ async function waitForHost(
 }
 
 /**
- * Waits until the volume is ready or gone. It does not wait for a newer volume of that name: this host may have to create that one,
- * and the caller holds the lock.
+ * Waits until the volume is ready or gone. It does not wait for a newer volume of that name: this host may
+ * have to create that one, and the caller holds the lock.
  * @throws `unavailable` if the chosen node fails, is unavailable, or exceeds the deadline
  */
 export async function waitUntilCreated(
@@ -259,7 +274,10 @@ export async function waitUntilCreated(
   }
 }
 
-/** Cancels the create, unless another call began it and its host may still finish. Returns true if the volume is gone. */
+/**
+ * Cancels the create, unless another call began it and its host may still finish. Returns true if the volume
+ * is gone.
+ */
 async function cancel(deps: ServiceDeps, { volume, host, isNew }: PendingCreate): Promise<boolean> {
   const { background, liveness, node, records, work } = deps;
   const ctx = withDeadline(background, CANCEL_MS);

@@ -1,8 +1,8 @@
 /**
  * Removes the records of volumes whose data is lost, for example because their host was reinstalled.
  *
- * An empty pool can also mean that its disk is not mounted. Only the user knows that, so it takes a command of its own. It deletes
- * no data: if the disk comes back, orphaned-items.ts reports the data.
+ * An empty pool can also mean that its disk is not mounted. Only the user knows that, so it takes a command
+ * of its own. It deletes no data: if the disk comes back, orphaned-items.ts reports the data.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -11,7 +11,8 @@ import { volumeInUseError } from '../volume-errors.js';
 
 /**
  * Removes the records of a volume whose data is lost. This works on any host.
- * @throws `not_found`; `in_use` while it is attached to a host; `conflict` unless the host with the data runs and reports that it is lost
+ * @throws `not_found`; `in_use` while it is attached to a host; `conflict` unless the host with the data runs
+ * and reports that it is lost
  */
 export async function forgetVolume(ctx: Ctx, records: VolumeRecords, name: string): Promise<void> {
   const volume = await records.fetch(ctx, name);

@@ -1,13 +1,13 @@
 /**
- * Carries out the driver's calls on this host. Each call changes the requested state (the records and the mount counts), and
- * the volume's convergence applies it.
+ * Carries out the driver's calls on this host. Each call changes the requested state (the records and the
+ * mount counts), and the volume's convergence applies it.
  *
  * INVARIANTS
- * - `get` and `list` answer from the cache. A volume is "not found" only if etcd said so, or if the cache is complete: then
- *   it contains every volume that Docker on this host knows, so Docker forgets none.
+ * - `get` and `list` answer from the cache. A volume is "not found" only if etcd said so, or if the cache is
+ *   complete: then it contains every volume that Docker on this host knows, so Docker forgets none.
  * - A failed create or mount is undone: by the call itself, or later by the timer.
- * - An unmount succeeds even if etcd or the engine is unavailable, e.g. while the host shuts down. The timer or the next start
- *   releases what remains.
+ * - An unmount succeeds even if etcd or the engine is unavailable, e.g. while the host shuts down. The timer
+ *   or the next start releases what remains.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
@@ -33,8 +33,8 @@ import { knownHosts, listVolume, viewUnreadable, viewVolume } from './volume-vie
 
 const LOOKUP_MS = 2000;
 /**
- * Without a complete cache a lookup needs etcd, which may still be starting at boot. The lookup has only one attempt: when
- * the engine repeats a failed Get, it does not send the volume's name again.
+ * Without a complete cache a lookup needs etcd, which may still be starting at boot. The lookup has only one
+ * attempt: when the engine repeats a failed Get, it does not send the volume's name again.
  */
 const BOOT_LOOKUP_MS = 10_000;
 /** Shorter than the engine's shortest timeout for a call, 30 s. */
@@ -47,8 +47,8 @@ const UNMOUNT_MS = 50_000;
 const RELEASE_ANSWER_MS = 20_000;
 const ROLLBACK_MS = 8000;
 /**
- * Time after MOUNT_TIMEOUT to undo a failed mount before it is answered. The default total is 28 s, because the engine waits 30
- * s for a plugin that was enabled by hand. The timer undoes the rest.
+ * Time after MOUNT_TIMEOUT to undo a failed mount before it is answered. The default total is 28 s, because
+ * the engine waits 30 s for a plugin that was enabled by hand. The timer undoes the rest.
  */
 const UNDO_MS = 3000;
 
@@ -80,7 +80,8 @@ export class LocalVolumeService implements VolumeService {
   /** Creates a volume whose options have been read. */
   async createFrom(caller: Ctx, request: NewVolume): Promise<void> {
     const { name } = request;
-    // The create continues if the caller disconnects, because another caller may wait for this volume (`get`).
+    // The create continues if the caller disconnects, because another caller may wait for this volume
+    // (`get`).
     const create = () => {
       const ctx = withDeadline({ ...caller, signal: this.#deps.background.signal }, CREATE_MS);
       return createVolume(ctx, this.#deps, request);
@@ -99,7 +100,8 @@ export class LocalVolumeService implements VolumeService {
   }
 
   /**
-   * Gives a volume that no running container uses another name. Docker has no such call: a container that names the volume loses it.
+   * Gives a volume that no running container uses another name. Docker has no such call: a container that
+   * names the volume loses it.
    * @throws what `VolumeRecords.rename` throws
    */
   async rename(caller: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
@@ -182,14 +184,18 @@ export class LocalVolumeService implements VolumeService {
       if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
       if (volume.status === 'removing') throw removalPending(this.#deps, volume);
       await this.#waitForCopy(ctx, name);
-      // An earlier process on this host began to create it. Only this call can finish that, because it holds the volume's lock.
+      // An earlier process on this host began to create it. Only this call can finish that, because it holds
+      // the volume's lock.
       if (volume.status === 'creating' && isControlledBy(volume, node)) await this.#work.converge(ctx, name);
       await waitUntilCreated(ctx, this.#deps, volume);
       if (records.volume(name)?.id === volume.id) return volume;
     }
   }
 
-  /** The error has the code `unavailable`, so a container with a restart policy starts when the copy has ended. */
+  /**
+   * The error has the code `unavailable`, so a container with a restart policy starts when the copy has
+   * ended.
+   */
   async #waitForCopy(ctx: Ctx, name: string): Promise<void> {
     await waitUntilCopied(ctx, this.#deps, name);
     const volume = this.#deps.records.volume(name);
@@ -240,8 +246,9 @@ export class LocalVolumeService implements VolumeService {
   }
 
   /**
-   * Waits while the volume is being created or removed, because it may be gone in a moment. Docker asks for the name before each
-   * create. If the answer is that the volume exists, it reports success and sends no create. It does not wait for a clone, whose copy can take long.
+   * Waits while the volume is being created or removed, because it may be gone in a moment. Docker asks for
+   * the name before each create. If the answer is that the volume exists, it reports success and sends no
+   * create. It does not wait for a clone, whose copy can take long.
    */
   async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
     const endsAt = performance.now() + SETTLE_MS;
@@ -266,7 +273,10 @@ export class LocalVolumeService implements VolumeService {
     return [...listed.map(describe), ...records.unreadableVolumes().map(viewUnreadable)];
   }
 
-  /** Volume name -> problem, for the other hosts. Only those that this host sees itself, of volumes that it stores or uses. */
+  /**
+   * Volume name -> problem, for the other hosts. Only those that this host sees itself, of volumes that it
+   * stores or uses.
+   */
   problems(): Record<string, string> {
     const found = this.#deps.records.volumes().flatMap((volume): [string, string][] => {
       const problem = reportedProblemOf(this.#deps, volume);

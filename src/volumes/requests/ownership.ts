@@ -1,6 +1,6 @@
 /**
- * Finds out whether a container still has a volume. Docker itself protects the volumes of stopped containers, but only on the
- * host of the container, and only if the plugin ran when Docker started.
+ * Finds out whether a container still has a volume. Docker itself protects the volumes of stopped containers,
+ * but only on the host of the container, and only if the plugin ran when Docker started.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -11,7 +11,10 @@ import { isUnavailable } from '../records/liveness.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { volumeInUseError } from '../volume-errors.js';
 
-/** How long to wait for the other hosts to list their containers. Longer than the 15 s after which a failed host is unavailable. */
+/**
+ * How long to wait for the other hosts to list their containers. Longer than the 15 s after which a failed
+ * host is unavailable.
+ */
 const REPORT_MS = 20_000;
 const REPORT_POLL_MS = 50;
 
@@ -23,9 +26,10 @@ interface Owner {
 }
 
 /**
- * Checks that no container on any host has the volume. Returns the revision of shared state until which this is certain, or
- * Infinity if there is no other host.
- * @throws `in_use` if a container on any host has the volume, `unavailable` if a host does not say whether it has one
+ * Checks that no container on any host has the volume. Returns the revision of shared state until which this
+ * is certain, or Infinity if there is no other host.
+ * @throws `in_use` if a container on any host has the volume, `unavailable` if a host does not say whether it
+ * has one
  */
 export async function rejectIfOwned(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<number> {
   const { engine, node, records } = deps;
@@ -78,8 +82,8 @@ interface Answer {
   readonly node: string;
   readonly owners: readonly Owner[];
   /**
-   * True if the host has no other container with the volume. Docker creates containers also while its host has no connection to
-   * etcd, but none with a volume that is newer than the last connection.
+   * True if the host has no other container with the volume. Docker creates containers also while its host
+   * has no connection to etcd, but none with a volume that is newer than the last connection.
    */
   readonly isComplete: boolean;
 }

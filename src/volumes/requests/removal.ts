@@ -1,8 +1,8 @@
 /**
  * Removes volumes, and reports removals that are still in progress.
  *
- * A removal cannot be canceled, but the data goes to the trash (trash/). If the host that stores the data is unavailable, the volume
- * is gone for Docker, and that host finishes the removal when it is back.
+ * A removal cannot be canceled, but the data goes to the trash (trash/). If the host that stores the data is
+ * unavailable, the volume is gone for Docker, and that host finishes the removal when it is back.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -25,8 +25,8 @@ const CHECKS = 3;
 const SNAPSHOT_MS = 10_000;
 
 /**
- * Waits briefly while a snapshot has the volume: a schedule may have begun one just before the removal. Call it before taking the
- * volume's lock, which the snapshot may need.
+ * Waits briefly while a snapshot has the volume: a schedule may have begun one just before the removal. Call
+ * it before taking the volume's lock, which the snapshot may need.
  */
 export async function waitForSnapshot(ctx: Ctx, { records }: ServiceDeps, name: string): Promise<void> {
   const { signal } = withDeadline(ctx, SNAPSHOT_MS);
@@ -82,7 +82,10 @@ async function markRemoving(
   throw new AppError('in_use', `volume ${volume.name} is in use: containers keep starting with it`);
 }
 
-/** Removes the records of a volume whose host became unavailable while creating it. That host deletes its files later. */
+/**
+ * Removes the records of a volume whose host became unavailable while creating it. That host deletes its
+ * files later.
+ */
 async function abandonIfHostUnavailable(
   ctx: Ctx,
   { liveness, records }: ServiceDeps,
@@ -94,8 +97,8 @@ async function abandonIfHostUnavailable(
 }
 
 /**
- * Takes the attachment over from a node that is unavailable, as a mount does, fences that node, and releases the attachment. Returns
- * false if there is no such node. The caller holds the volume's lock.
+ * Takes the attachment over from a node that is unavailable, as a mount does, fences that node, and releases
+ * the attachment. Returns false if there is no such node. The caller holds the volume's lock.
  */
 export async function releaseFromUnavailableNode(
   ctx: Ctx,
@@ -124,8 +127,8 @@ export async function releaseFromUnavailableNode(
 }
 
 /**
- * Waits until the node that stores the volume has removed it. If that node is unavailable, the volume counts as removed: a
- * removal cannot be canceled, and the node finishes it when it is back.
+ * Waits until the node that stores the volume has removed it. If that node is unavailable, the volume counts
+ * as removed: a removal cannot be canceled, and the node finishes it when it is back.
  * @throws `unavailable` if the deadline is exceeded
  */
 export async function waitUntilRemoved(
@@ -154,7 +157,10 @@ export async function waitUntilRemoved(
   }
 }
 
-/** True if another node is removing the volume. This host then treats the volume as gone, because nothing of it is here. */
+/**
+ * True if another node is removing the volume. This host then treats the volume as gone, because nothing of
+ * it is here.
+ */
 export function isRemovedElsewhere({ records, node }: ServiceDeps, volume: VolumeRecord): boolean {
   return volume.status === 'removing' && !isReachableFrom(volume, node) && records.holder(volume.id) !== node;
 }
@@ -172,8 +178,8 @@ export function removalPending({ records, node, liveness }: ServiceDeps, volume:
 }
 
 /**
- * Removes the volume if the host with its data left the cluster. Returns false if that host is still in the cluster, or if the
- * volume is in use.
+ * Removes the volume if the host with its data left the cluster. Returns false if that host is still in the
+ * cluster, or if the volume is in use.
  */
 export async function removeIfHostLeftCluster(
   ctx: Ctx,

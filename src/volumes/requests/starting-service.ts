@@ -1,17 +1,23 @@
-/** Answers Docker's calls while the plugin starts, and pauses them while the host joins or leaves a cluster. */
+/**
+ * Answers Docker's calls while the plugin starts, and pauses them while the host joins or leaves a cluster.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import { IMPORTING } from '../../docker/importing.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeListEntry, VolumeService, VolumeView } from './volume-service.js';
 
-/** Shorter than the engine's shortest timeout for a call, so that users see this plugin's message and not the engine's. */
+/**
+ * Shorter than the engine's shortest timeout for a call, so that users see this plugin's message and not the
+ * engine's.
+ */
 const START_TIMEOUT_MS = 20_000;
 const POLL_MS = 20;
 
 /**
- * Accepts calls while the plugin starts, because the engine gives up on a plugin whose socket appears too late. Each call
- * waits for the real service. If that takes too long, the error says what the plugin is waiting for.
+ * Accepts calls while the plugin starts, because the engine gives up on a plugin whose socket appears too
+ * late. Each call waits for the real service. If that takes too long, the error says what the plugin is
+ * waiting for.
  */
 export class StartingService implements VolumeService {
   readonly #real = Promise.withResolvers<VolumeService>();
@@ -52,8 +58,8 @@ export class StartingService implements VolumeService {
   }
 
   /**
-   * Creates wait for this too: on a slow host, the first start of its etcd takes longer than a call to etcd may. Volumes that
-   * exist can be mounted without etcd.
+   * Creates wait for this too: on a slow host, the first start of its etcd takes longer than a call to etcd
+   * may. Volumes that exist can be mounted without etcd.
    * @param start resolves after the first attempt, even if that has failed: then a create reports the cause
    */
   waitsForEtcd(start: Promise<void>): void {
@@ -74,9 +80,10 @@ export class StartingService implements VolumeService {
   }
 
   /**
-   * Rejects creates and mounts until the returned function is called. Resolves when those in progress have finished, so that
-   * the records no longer change.
-   * @throws AppError `conflict` if it is already paused, `in_use` with the volumes in progress if ctx.signal aborts
+   * Rejects creates and mounts until the returned function is called. Resolves when those in progress have
+   * finished, so that the records no longer change.
+   * @throws AppError `conflict` if it is already paused, `in_use` with the volumes in progress if ctx.signal
+   * aborts
    */
   async pause(ctx: Ctx, why: string): Promise<() => void> {
     if (this.#paused !== null) throw new AppError('conflict', this.#paused);
@@ -125,7 +132,8 @@ export class StartingService implements VolumeService {
     const etcdStart = this.#etcdStart;
     const view = await service.get(ctx, name).catch(async (reason: unknown) => {
       if (etcdStart === null || hasCode(reason, 'not_found', 'invalid_argument')) throw reason;
-      // Compose asks for a volume before it creates it. On a new host, only etcd can say that it does not exist.
+      // Compose asks for a volume before it creates it. On a new host, only etcd can say that it does not
+      // exist.
       await unlessAborted(etcdStart, withDeadline(ctx, START_TIMEOUT_MS).signal).catch(() => {
         throw reason;
       });
@@ -135,8 +143,8 @@ export class StartingService implements VolumeService {
   }
 
   /**
-   * Answers the next `get` of a volume with `not_found`, if it comes during this call. Docker then forgets the labels and the
-   * containers of the volume.
+   * Answers the next `get` of a volume with `not_found`, if it comes during this call. Docker then forgets
+   * the labels and the containers of the volume.
    */
   async denyOnce(name: string, call: () => Promise<void>): Promise<void> {
     this.#denied.add(name);

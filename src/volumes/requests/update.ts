@@ -12,7 +12,8 @@ import { beingRemovedError } from '../volume-errors.js';
 
 /**
  * Changes all of these options, or none. Works on any host, also while the host with the data is unavailable.
- * @throws `not_found`; `invalid_argument`; `conflict` while the volume is being removed; what an extension throws
+ * @throws `not_found`; `invalid_argument`; `conflict` while the volume is being removed; what an extension
+ * throws
  */
 export async function updateVolume(
   ctx: Ctx,

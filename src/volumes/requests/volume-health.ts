@@ -1,6 +1,6 @@
 /**
- * Says whether a volume works, so that all hosts give the same answer. Each host reports the problems that it sees itself, in its
- * record; the answer is made of these reports and of the heartbeats, all from memory.
+ * Says whether a volume works, so that all hosts give the same answer. Each host reports the problems that it
+ * sees itself, in its record; the answer is made of these reports and of the heartbeats, all from memory.
  */
 import { IMPORTING } from '../../docker/importing.js';
 import { attempt } from '../../lib/attempt.js';
@@ -67,7 +67,10 @@ export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boole
   return work.problems.get(name)?.isLost === true;
 }
 
-/** Returns the health of a volume whose host does not answer. Returns null if that host runs, and its plugin too. */
+/**
+ * Returns the health of a volume whose host does not answer. Returns null if that host runs, and its plugin
+ * too.
+ */
 function absenceOf(deps: ServiceDeps, volume: VolumeRecord, { nameOf }: KnownHosts): Health | null {
   const { liveness, node, records } = deps;
   const host = storingNode(volume) ?? node;
@@ -117,7 +120,9 @@ export function ownProblemOf(deps: ServiceDeps, { id, name }: VolumeRecord): str
   return problem ?? (waitsForImage(deps, id) ? IMPORTING : null);
 }
 
-/** Whether another host wants a volume of this one, whose target cannot start during the import of its image. */
+/**
+ * Whether another host wants a volume of this one, whose target cannot start during the import of its image.
+ */
 function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeId: string): boolean {
   if (isImportingImage?.() !== true || records.readableTarget(volumeId)?.node !== node) return false;
   const attachment = attempt(() => records.attachment(volumeId));
@@ -125,8 +130,8 @@ function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeI
 }
 
 /**
- * Returns the problem that this host reports to the others. There is none if this host neither stores nor uses the volume,
- * because a mount that failed here says nothing about the volume.
+ * Returns the problem that this host reports to the others. There is none if this host neither stores nor
+ * uses the volume, because a mount that failed here says nothing about the volume.
  */
 export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): string | null {
   const { node, records, work } = deps;
@@ -138,8 +143,9 @@ export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): stri
 }
 
 /**
- * These limits keep the host's record in etcd small. Beyond `MAX_TEXTS`, other hosts only learn that there is a problem. Lost data
- * is always reported in full: without the report, users cannot forget the volume (forgetting.ts).
+ * These limits keep the host's record in etcd small. Beyond `MAX_TEXTS`, other hosts only learn that there is
+ * a problem. Lost data is always reported in full: without the report, users cannot forget the volume
+ * (forgetting.ts).
  */
 const MAX_TEXTS = 50;
 const MAX_PROBLEMS = 1000;

@@ -3,13 +3,19 @@ import type { Ctx } from '../../context.js';
 import type { VolumeOptions } from '../../config/volume-options/options.js';
 
 /**
- * The volume operations behind Docker's driver protocol. All errors are AppErrors: a Docker user reads them as `create db:
- * <message>`. Every call can be repeated, because the engine retries calls whose answer it missed.
+ * The volume operations behind Docker's driver protocol. All errors are AppErrors: a Docker user reads them
+ * as `create db: <message>`. Every call can be repeated, because the engine retries calls whose answer it
+ * missed.
  */
 export interface VolumeService {
-  /** Resolves when the volume is ready to mount. Repeating the call with the same options succeeds and changes nothing. */
+  /**
+   * Resolves when the volume is ready to mount. Repeating the call with the same options succeeds and changes
+   * nothing.
+   */
   create(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void>;
-  /** @throws `in_use` while the volume is attached to any node, or belongs to a container, even a stopped one */
+  /**
+   * @throws `in_use` while the volume is attached to any node, or belongs to a container, even a stopped one
+   */
   remove(ctx: Ctx, name: string): Promise<void>;
   /** Returns the mountpoint. If ctx.signal aborts before that, the mount is not counted. */
   mount(ctx: Ctx, name: string, mountId: string): Promise<string>;
@@ -41,9 +47,10 @@ export interface VolumeView extends VolumeListEntry {
 }
 
 /**
- * The same on all hosts. `full`: no more can be written. `unhealthy`: a host that stores or uses it reports another problem.
- * `unavailable`: the host with its data, or its plugin, does not run. `lost`: that host was removed, or the data is missing there.
- * `unknown`: this host cannot reach etcd, and another host stores the data.
+ * The same on all hosts. `full`: no more can be written. `unhealthy`: a host that stores or uses it reports
+ * another problem. `unavailable`: the host with its data, or its plugin, does not run. `lost`: that host was
+ * removed, or the data is missing there. `unknown`: this host cannot reach etcd, and another host stores the
+ * data.
  */
 export type VolumeState =
   | 'creating'
@@ -56,7 +63,10 @@ export type VolumeState =
   | 'removing'
   | 'unreadable';
 
-/** If the volume's record is unreadable, only state and error are set. Of the options, only those with `isInspected`. Services add fields (volumes/extensions.ts). */
+/**
+ * If the volume's record is unreadable, only state and error are set. Of the options, only those with
+ * `isInspected`. Services add fields (volumes/extensions.ts).
+ */
 export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly id?: string;
   readonly state?: VolumeState;
@@ -81,7 +91,10 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly attachedTo?: string;
   /** Name of that node. */
   readonly attachedHost?: string;
-  /** Until the next mount, the target accepts only this address: hosts that left the cluster may know the CHAP account. */
+  /**
+   * Until the next mount, the target accepts only this address: hosts that left the cluster may know the CHAP
+   * account.
+   */
   readonly admittedFrom?: string;
   /** How this host has the volume attached: direct, iscsi or shared; empty: not attached. */
   readonly access?: string;

@@ -21,7 +21,10 @@ import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
 import { describePopulating } from '../volume-errors.js';
 import type { ServiceDeps } from '../service-deps.js';
 
-/** Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a driver does not list. */
+/**
+ * Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a
+ * driver does not list.
+ */
 export function viewUnreadable({ name, createdAt, reason }: UnreadableVolume): VolumeView {
   return { name, mountpoint: '', createdAt, status: { state: 'unreadable', error: reason } };
 }
@@ -147,7 +150,10 @@ function vsmOf(
   return sleeps ? 'asleep until another host mounts the volume' : 'awake';
 }
 
-/** The restriction to one address applies only to iSCSI: a host that attaches its own volume directly uses no CHAP account. */
+/**
+ * The restriction to one address applies only to iSCSI: a host that attaches its own volume directly uses no
+ * CHAP account.
+ */
 function limitOf(
   volume: VolumeRecord,
   attachment: AttachmentRecord | null,

@@ -1,4 +1,7 @@
-/** Asks for a larger size when a volume with the option `autogrow` is nearly full. Runs on the host that has the volume mounted. */
+/**
+ * Asks for a larger size when a volume with the option `autogrow` is nearly full. Runs on the host that has
+ * the volume mounted.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';

@@ -1,10 +1,11 @@
 /**
- * Calculates the balloon size (see balloons.ts) of each mounted volume on one disk: a pure function of the free space in the
- * volumes and on the disk.
+ * Calculates the balloon size (see balloons.ts) of each mounted volume on one disk: a pure function of the
+ * free space in the volumes and on the disk.
  *
- * INVARIANT: after a plan is applied, all volumes together can take at most the free space of the disk minus a reserve. A write
- * reduces the free space of the volume and of the disk equally. So the plan stays valid until the free space of the disk
- * changes for another reason, even while the plugin does not run. Only the trash can replace a part of the reserve (`loanFromReserve`).
+ * INVARIANT: after a plan is applied, all volumes together can take at most the free space of the disk minus
+ * a reserve. A write reduces the free space of the volume and of the disk equally. So the plan stays valid
+ * until the free space of the disk changes for another reason, even while the plugin does not run. Only the
+ * trash can replace a part of the reserve (`loanFromReserve`).
  */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
@@ -12,17 +13,27 @@ import type { ReplicaUsage } from '../../dataplane/pools/pool.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
 export interface VolumeSpace extends Pick<FileSystemSpace, 'free' | 'balloon'> {
-  /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */
+  /**
+   * Disk space that the volume takes without using up its free space: for data that is not on the disk yet.
+   */
   readonly pending: number;
-  /** How much disk space it can take besides that. Less than `free` if its backing file is allocated in advance. */
+  /**
+   * How much disk space it can take besides that. Less than `free` if its backing file is allocated in
+   * advance.
+   */
   readonly growth: number;
-  /** What its writers will take before the balloons can change again. Only a disk with a trash measures that. */
+  /**
+   * What its writers will take before the balloons can change again. Only a disk with a trash measures that.
+   */
   readonly urgent?: number;
 }
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
-/** A volume gets 90 % of its share, and more when less than 70 % is left. So small writes do not resize balloons. */
+/**
+ * A volume gets 90 % of its share, and more when less than 70 % is left. So small writes do not resize
+ * balloons.
+ */
 const GIVEN = 0.9;
 const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
@@ -40,8 +51,8 @@ const AHEAD_BYTES = 256 * MIB;
 const UNLENT_BYTES = 32 * MIB;
 
 /**
- * Returns the free space above which no volume needs a balloon, however much space the volumes promise in total. Nothing fills
- * that much space within the seconds that a killed plugin needs to restart.
+ * Returns the free space above which no volume needs a balloon, however much space the volumes promise in
+ * total. Nothing fills that much space within the seconds that a killed plugin needs to restart.
  */
 export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
   return Math.min(64 * GIB, Math.max(8 * GIB, sizeBytes * 0.1));
@@ -50,9 +61,10 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
 /**
  * Returns what a volume can take from its disk.
  *
- * Free space counts even if the backing file already has blocks for a part of it, because a file system does not prefer them:
- * ext4 took new blocks for most of the data that replaced deleted files. Only a backing file without holes cannot grow.
- * Blocks that it shares do not count here: they are not a part of the disk's free space (dataplane/pools/claims.ts).
+ * Free space counts even if the backing file already has blocks for a part of it, because a file system does
+ * not prefer them: ext4 took new blocks for most of the data that replaced deleted files. Only a backing file
+ * without holes cannot grow. Blocks that it shares do not count here: they are not a part of the disk's free
+ * space (dataplane/pools/claims.ts).
  */
 export function volumeSpace(
   { free, balloon, used }: FileSystemSpace,
@@ -119,16 +131,19 @@ function equalShare(bytes: number, capacities: readonly number[]): number {
   return Infinity;
 }
 
-/** Returns the free space, besides the reserve, that remains if all volumes fill up; negative if they promise too much. */
+/**
+ * Returns the free space, besides the reserve, that remains if all volumes fill up; negative if they promise
+ * too much.
+ */
 export function unclaimedBytes(disk: PoolSpace, volumes: readonly VolumeSpace[]): number {
   const claims = volumes.map(({ free, pending, growth }) => pending + Math.min(free, growth));
   return disk.freeBytes - reserveOf(disk) - claims.reduce((total, claim) => total + claim, 0);
 }
 
 /**
- * Returns how many more free bytes the disk needs, so that no write to its volumes fails. What the volumes could take later does not
- * count, because their balloons hold that back. The result is 0 or less if even the whole trash would give them no space.
- * Call it only while one of them writes.
+ * Returns how many more free bytes the disk needs, so that no write to its volumes fails. What the volumes
+ * could take later does not count, because their balloons hold that back. The result is 0 or less if even the
+ * whole trash would give them no space. Call it only while one of them writes.
  * @param minBytes what the volumes need together, besides the space for their writers
  */
 export function demandOnTrash(
@@ -144,7 +159,8 @@ export function demandOnTrash(
 }
 
 /**
- * Returns how much of its reserve a disk lends to its volumes, so that they have `minBytes` without a purge. The trash secures the loan: it is purged when a volume writes into that space.
+ * Returns how much of its reserve a disk lends to its volumes, so that they have `minBytes` without a purge.
+ * The trash secures the loan: it is purged when a volume writes into that space.
  */
 export function loanFromReserve(
   disk: PoolSpace,

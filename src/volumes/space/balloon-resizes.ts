@@ -1,6 +1,7 @@
 /**
- * Resizes the balloons of volumes that this host has mounted. On a busy disk a resize can take seconds. It then continues in the
- * background: if balloons.ts waited for it, no other balloon would follow the free space of the disk.
+ * Resizes the balloons of volumes that this host has mounted. On a busy disk a resize can take seconds. It
+ * then continues in the background: if balloons.ts waited for it, no other balloon would follow the free
+ * space of the disk.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
@@ -26,7 +27,10 @@ export class BalloonResizes {
     return this.#running.size > 0;
   }
 
-  /** Resizes the balloon of a volume, and waits briefly for that. Does nothing while an earlier resize of it is running. */
+  /**
+   * Resizes the balloon of a volume, and waits briefly for that. Does nothing while an earlier resize of it
+   * is running.
+   */
   async resize(ctx: Ctx, volumeId: string, bytes: number): Promise<void> {
     if (this.#running.has(volumeId)) return;
     const ended = this.#run(ctx, volumeId, bytes).finally(() => this.#running.delete(volumeId));

@@ -1,13 +1,14 @@
 /**
  * Keeps thin volumes from promising more space than their pool has. A hidden file in each volume, its balloon
- * (dataplane/file-systems/balloon.ts), occupies the part of the volume's free space that the pool cannot provide. So when the pool
- * runs out of space, writes fail in the container with "No space left on device". Without balloons they would fail below the
- * file system, which then becomes read-only.
+ * (dataplane/file-systems/balloon.ts), occupies the part of the volume's free space that the pool cannot
+ * provide. So when the pool runs out of space, writes fail in the container with "No space left on device".
+ * Without balloons they would fail below the file system, which then becomes read-only.
  *
- * The host that stores the data decides the size of each balloon. It resizes the balloons of volumes that it has mounted
- * itself, and records the size for volumes that other hosts have mounted (remote-balloons.ts).
+ * The host that stores the data decides the size of each balloon. It resizes the balloons of volumes that it
+ * has mounted itself, and records the size for volumes that other hosts have mounted (remote-balloons.ts).
  *
- * The trash keeps its space until writes need it. So on a disk with balloons and a trash, each check also measures the volumes.
+ * The trash keeps its space until writes need it. So on a disk with balloons and a trash, each check also
+ * measures the volumes.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
@@ -62,7 +63,10 @@ interface Plan {
   readonly hasBalloons: boolean;
   /** The sum of `VolumeSpace.urgent`. */
   readonly urgentBytes: number;
-  /** The pause between checks while the disk has a trash: a volume that begins to write must not use up its share in that time. */
+  /**
+   * The pause between checks while the disk has a trash: a volume that begins to write must not use up its
+   * share in that time.
+   */
   readonly watchPauseMs: number;
   /** No balloon had to change. */
   readonly isComplete: boolean;
@@ -73,11 +77,20 @@ interface Plan {
 /** Assumed write speed. Most disks are slower. */
 const BYTES_PER_MS = 2_000_000;
 const MIN_PAUSE_MS = 100;
-/** Short, because a program can allocate the whole disk at once, and the check only reads the free space of each disk. */
+/**
+ * Short, because a program can allocate the whole disk at once, and the check only reads the free space of
+ * each disk.
+ */
 const MAX_PAUSE_MS = 1000;
-/** Pause between checks of a disk with little space. If another program fills the disk, the pool's reserve lasts this long. */
+/**
+ * Pause between checks of a disk with little space. If another program fills the disk, the pool's reserve
+ * lasts this long.
+ */
 const LOW_PAUSE_MS = 250;
-/** The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each check measures. */
+/**
+ * The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each
+ * check measures.
+ */
 const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
 /**
  * The plugin cannot see failed writes. So on a disk with a trash, the mounted volumes keep this much free
@@ -86,8 +99,9 @@ const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
  */
 const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
 /**
- * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a balloon take seconds. The balloon
- * of another host changes even later, because its size goes through shared state.
+ * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a
+ * balloon take seconds. The balloon of another host changes even later, because its size goes through shared
+ * state.
  */
 const LEAD = { local: 2, remote: 3 };
 /** A volume with less free space counts as full. */
@@ -96,13 +110,22 @@ const FULL_BYTES = 4 * 2 ** 20;
 const CHANGED_MS = 1000;
 const MIN_TOLERANCE_BYTES = 2 ** 20;
 const AT_ONCE = 4;
-/** What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and some more. */
+/**
+ * What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and
+ * some more.
+ */
 const GROWTH_BYTES = 4 * 2 ** 20;
-/** ext4 needs one to five seconds for each TiB of a balloon. A mount waits this long for a first balloon of more than that size. */
+/**
+ * ext4 needs one to five seconds for each TiB of a balloon. A mount waits this long for a first balloon of
+ * more than that size.
+ */
 const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
 /** Pause before a volume whose balloon could not be resized is measured again. */
 const RETRY_MS = 1000;
-/** Pause after a change before all is measured once more: a pool on btrfs counts freed space as used until its next commit, after 30 s. */
+/**
+ * Pause after a change before all is measured once more: a pool on btrfs counts freed space as used until its
+ * next commit, after 30 s.
+ */
 const SETTLE_MS = 35_000;
 /** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
 const ROUNDS = 4;
@@ -138,8 +161,8 @@ export class Balloons {
   }
 
   /**
-   * Runs until ctx.signal aborts. Then the balloons stay as they are, so containers have the same space while the plugin is
-   * stopped or upgraded.
+   * Runs until ctx.signal aborts. Then the balloons stay as they are, so containers have the same space while
+   * the plugin is stopped or upgraded.
    */
   start(ctx: Ctx): void {
     this.#life = ctx;
@@ -152,7 +175,10 @@ export class Balloons {
     });
   }
 
-  /** Called before a mount is answered, and after a mounted file system has grown. Fast while the disk has plenty of space. */
+  /**
+   * Called before a mount is answered, and after a mounted file system has grown. Fast while the disk has
+   * plenty of space.
+   */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, pools } = this.#deps;
     this.#usedPools = null;
@@ -207,7 +233,10 @@ export class Balloons {
     this.#hasChanged = true;
   }
 
-  /** Resizes the balloons on the disk of a pool now, unless it has plenty of space. Never rejects: the next check retries. */
+  /**
+   * Resizes the balloons on the disk of a pool now, unless it has plenty of space. Never rejects: the next
+   * check retries.
+   */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
       const disk = await this.#deps.pools.of(pool).disk();
@@ -218,7 +247,10 @@ export class Balloons {
     }
   }
 
-  /** Plans again soon, because the volumes of a pool may share fewer blocks. xfs deletes a file in the background. */
+  /**
+   * Plans again soon, because the volumes of a pool may share fewer blocks. xfs deletes a file in the
+   * background.
+   */
   claimsFell(pool: string): void {
     const forget = async () => this.#plans.delete((await this.#deps.pools.of(pool).disk()).id);
     setTimeout(() => void forget().catch(() => false), CHANGED_MS).unref();
@@ -377,7 +409,10 @@ export class Balloons {
     return loanFor(await this.#deps.trash.bytesOnDiskOf(pool));
   }
 
-  /** Enlarges balloons first, and shrinks others only when none has to grow. Returns `more` if it has to be called again. */
+  /**
+   * Enlarges balloons first, and shrinks others only when none has to grow. Returns `more` if it has to be
+   * called again.
+   */
   async #resize(
     ctx: Ctx,
     disk: PoolDisk,

@@ -1,4 +1,7 @@
-/** Asks for pools and their space as they are now. The record of their host lags behind by up to half a minute. */
+/**
+ * Asks for pools and their space as they are now. The record of their host lags behind by up to half a
+ * minute.
+ */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/pools/pool-space.js';
@@ -48,7 +51,8 @@ export function servePoolSpace(ctx: Ctx, link: LinkRoutes, { node, pools, record
 }
 
 /**
- * Returns the space of the volume's pool. If another host stores it and does not answer, returns what that host has last recorded.
+ * Returns the space of the volume's pool. If another host stores it and does not answer, returns what that
+ * host has last recorded.
  * @throws if the host with the pool cannot read it
  */
 export async function queryPoolSpace(
@@ -72,8 +76,8 @@ export function serveHostPools(ctx: Ctx, link: LinkRoutes, read: () => Promise<N
 }
 
 /**
- * Returns the pools of a host, or those of its record if it does not answer. Call it before you refuse a request because of that
- * record: the user may just have mounted a disk, or freed space.
+ * Returns the pools of a host, or those of its record if it does not answer. Call it before you refuse a
+ * request because of that record: the user may just have mounted a disk, or freed space.
  */
 export function queryHostPools(
   ctx: Ctx,

@@ -25,8 +25,8 @@ export class RecentWrites {
   }
 
   /**
-   * Adds a measurement, and returns the bytes that were written in the last moments. A single jump does not count: a program that has
-   * allocated a file is not about to do it again.
+   * Adds a measurement, and returns the bytes that were written in the last moments. A single jump does not
+   * count: a program that has allocated a file is not about to do it again.
    * @param isFull no space is left. Then a jump counts too, because its program probably wanted to write more
    */
   note(key: string, usedBytes: number, isFull = false): number {

@@ -1,6 +1,7 @@
 /**
- * Balloons of volumes that one host stores and another one has mounted. The host that stores the volume records their size, and
- * the other one applies it. No mount of another volume waits for this, because etcd or the other host may be unavailable.
+ * Balloons of volumes that one host stores and another one has mounted. The host that stores the volume
+ * records their size, and the other one applies it. No mount of another volume waits for this, because etcd
+ * or the other host may be unavailable.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
@@ -79,7 +80,9 @@ export class RemoteBalloons {
     }
   }
 
-  /** Called before a mount is answered. Another host may have resized the balloon since the last mount here. */
+  /**
+   * Called before a mount is answered. Another host may have resized the balloon since the last mount here.
+   */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     this.#applied.delete(volume.id);
     await this.#apply(ctx, volume);
@@ -92,7 +95,8 @@ export class RemoteBalloons {
     // still contain one, as may its snapshots.
     if (!hasTarget(volume)) return 0;
     const target = records.readableTarget(volume.id);
-    // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).
+    // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not
+    // answered yet (null).
     return target && liveness.unavailableMs(target.node) === 0 ? (target.balloonBytes ?? 0) : null;
   }
 
@@ -128,7 +132,10 @@ export class RemoteBalloons {
     });
   }
 
-  /** Resets the recorded size after another host has unmounted the volume. Otherwise the next host would use it. */
+  /**
+   * Resets the recorded size after another host has unmounted the volume. Otherwise the next host would use
+   * it.
+   */
   #resetReleased(ctx: Ctx): void {
     const { node, records } = this.#deps;
     for (const { volumeId, balloonBytes } of records.targetsOn(node))

@@ -1,6 +1,7 @@
 /**
- * Recognizes the space of deleted files that will soon return to the disk: ext4 and xfs discard it some seconds after the
- * deletion. If a balloon takes such blocks first, the disk does not get them back until the balloon shrinks.
+ * Recognizes the space of deleted files that will soon return to the disk: ext4 and xfs discard it some
+ * seconds after the deletion. If a balloon takes such blocks first, the disk does not get them back until the
+ * balloon shrinks.
  */
 
 const RETURN_MS = 15_000;

@@ -1,5 +1,6 @@
 /**
- * Decides whether a pool has room for a snapshot, a rollback, a clone or a move, and takes the space from the free space of its volumes.
+ * Decides whether a pool has room for a snapshot, a rollback, a clone or a move, and takes the space from the
+ * free space of its volumes.
  *
  * A copy takes its space at once. Shared blocks take the same space later, when the volume overwrites them
  * (dataplane/pools/claims.ts). So both are refused unless the pool has that space now.
@@ -43,7 +44,8 @@ export interface ReservedSpace extends Disposable {
   /** Reports the progress of a copy, so that its space does not count twice. */
   readonly progress: Progress;
   /**
-   * Checks that the pool has room for what the volume shares now: it may have written more before its freeze. Call it after the thaw.
+   * Checks that the pool has room for what the volume shares now: it may have written more before its freeze.
+   * Call it after the thaw.
    * @throws `no_space`: then discard the capture
    */
   confirm(ctx: Ctx): Promise<void>;
@@ -88,7 +90,8 @@ export class SnapshotSpace {
   }
 
   /**
-   * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the volume's balloon.
+   * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the
+   * volume's balloon.
    * @throws `no_space` if the pool has too little; `unavailable` if it cannot be read
    */
   reserve(ctx: Ctx, need: SnapshotSpaceNeed): Promise<ReservedSpace> {

@@ -1,9 +1,11 @@
 /**
- * Tells all hosts how full each volume is. Only the host that has a volume mounted can measure it, so that host writes the result
- * into its own record, and leaves it there after the unmount. The report with the highest epoch is the newest. The host that
- * stores the volume keeps a copy of it, because the other one can leave the cluster.
+ * Tells all hosts how full each volume is. Only the host that has a volume mounted can measure it, so that
+ * host writes the result into its own record, and leaves it there after the unmount. The report with the
+ * highest epoch is the newest. The host that stores the volume keeps a copy of it, because the other one can
+ * leave the cluster.
  *
- * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
+ * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep
+ * writing.
  */
 import type { Ctx } from '../../context.js';
 import { isShortOfSpace } from '../../dataplane/pools/pool-space.js';
@@ -62,7 +64,10 @@ export class SpaceReports {
     return pool && isShortOfSpace(pool) ? report : { ...report, full: null };
   }
 
-  /** Measures a volume before its last unmount, because a container can fill it and end between two regular measurements. Never throws. */
+  /**
+   * Measures a volume before its last unmount, because a container can fill it and end between two regular
+   * measurements. Never throws.
+   */
   async measureLast(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, records, use } = this.#deps;
     // If another host has taken the volume over, this one only has outdated numbers.
@@ -84,7 +89,8 @@ export class SpaceReports {
     }
     const existing = new Set(volumes.map(({ id }) => id));
     const isRemoved = (id: string) => records.complete && !existing.has(id);
-    // An outdated report must be removed: it would count again when the host with the newer one leaves the cluster.
+    // An outdated report must be removed: it would count again when the host with the newer one leaves the
+    // cluster.
     const isCurrent = (id: string, { epoch }: SpaceReport) =>
       !isRemoved(id) && epoch >= (this.#newest(id, nodes)?.epoch ?? 0);
     for (const [id, { report }] of this.#own) if (!isCurrent(id, report)) this.#own.delete(id);

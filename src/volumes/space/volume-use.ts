@@ -1,6 +1,7 @@
 /**
- * Measures the mounted volumes of this host: their used space, and whether reads and writes complete. Runs every few seconds,
- * so that `docker volume inspect` and the metrics answer from memory. Volumes that nobody reads or writes are not measured again.
+ * Measures the mounted volumes of this host: their used space, and whether reads and writes complete. Runs
+ * every few seconds, so that `docker volume inspect` and the metrics answer from memory. Volumes that nobody
+ * reads or writes are not measured again.
  */
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -57,9 +58,15 @@ interface Measurement extends Measured {
   readonly sizeBytes: number;
 }
 
-/** If reads or writes wait for this long and none completes, the volume has a problem. A working disk is faster. */
+/**
+ * If reads or writes wait for this long and none completes, the volume has a problem. A working disk is
+ * faster.
+ */
 const STALLED_MS = 10_000;
-/** A volume with less free space counts as full, because larger writes fail. For small volumes the limit is 1 %. */
+/**
+ * A volume with less free space counts as full, because larger writes fail. For small volumes the limit is 1
+ * %.
+ */
 const FULL_BYTES = 4 * 2 ** 20;
 
 /** An unmount waits for `measureOne`. */
@@ -80,7 +87,10 @@ export class VolumeUse {
     this.#deps = deps;
   }
 
-  /** Returns the names of the volumes that were read or written. Never throws. Does nothing while an earlier call still waits for a disk. */
+  /**
+   * Returns the names of the volumes that were read or written. Never throws. Does nothing while an earlier
+   * call still waits for a disk.
+   */
   async measure({ log }: Pick<Ctx, 'log'>): Promise<string[]> {
     if (this.#isMeasuring) return [];
     this.#isMeasuring = true;
@@ -134,8 +144,9 @@ export class VolumeUse {
     const measuring = fileSystems.measure([{ mountpoint: paths.mountpoint(id), sizeBytes }]);
     const [found] = await unlessAborted(measuring, withDeadline(ctx, MEASURE_ONE_MS).signal).catch(() => []);
     if (!found) return null;
-    // A container can fill the pool faster than the pools are measured, and nobody will measure this volume again. So the
-    // balloon alone counts here. Whether the pool is still full is decided when the report is read (space-reports.ts).
+    // A container can fill the pool faster than the pools are measured, and nobody will measure this volume
+    // again. So the balloon alone counts here. Whether the pool is still full is decided when the report is
+    // read (space-reports.ts).
     const use = { ...this.#useOf(volume, found, false), isPoolFull: found.balloon > FULL_BYTES };
     this.#uses.set(id, use);
     return use;
@@ -153,8 +164,9 @@ export class VolumeUse {
   }
 
   /**
-   * Says whether a pool of this host has no space left to give. If it has some, a volume without free space gets more within
-   * a second (balloons.ts). For the pool of another host, the size of the balloon is the only sign.
+   * Says whether a pool of this host has no space left to give. If it has some, a volume without free space
+   * gets more within a second (balloons.ts). For the pool of another host, the size of the balloon is the
+   * only sign.
    */
   #isPoolFull(pool: string): boolean {
     const disk = this.#pools[pool];
@@ -176,8 +188,8 @@ export class VolumeUse {
   }
 
   /**
-   * How long the device has had no reads or writes (idle), or how long they have been waiting while none completed (stalled).
-   * Counts from the first check of the device. Null: there is no such device.
+   * How long the device has had no reads or writes (idle), or how long they have been waiting while none
+   * completed (stalled). Counts from the first check of the device. Null: there is no such device.
    */
   async howLong(state: 'idle' | 'stalled', device: string): Promise<number | null> {
     await this.#readActivities();
@@ -190,7 +202,9 @@ export class VolumeUse {
     return found.state === state ? performance.now() - found.sinceMs : 0;
   }
 
-  /** Returns the last measurement of a volume; null if it is not mounted on this host, or not measured yet. */
+  /**
+   * Returns the last measurement of a volume; null if it is not mounted on this host, or not measured yet.
+   */
   of(volumeId: string): Use | null {
     return this.#uses.get(volumeId) ?? null;
   }
@@ -216,8 +230,8 @@ export function isStalled({ stalledMs }: Use): boolean {
 }
 
 /**
- * Describes that reads and writes of a volume get no answer; null if they complete. The text must not change while the problem
- * lasts, because each change is written into shared state.
+ * Describes that reads and writes of a volume get no answer; null if they complete. The text must not change
+ * while the problem lasts, because each change is written into shared state.
  */
 export function stalledProblemOf(use: Use): string | null {
   if (!isStalled(use)) return null;

@@ -1,4 +1,7 @@
-/** Corrects the attachment of a volume from what its target knows: after etcd was restored, or after this host has lost power. */
+/**
+ * Corrects the attachment of a volume from what its target knows: after etcd was restored, or after this host
+ * has lost power.
+ */
 import type { Ctx } from '../../context.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
@@ -17,13 +20,15 @@ import {
 import { recordsChangedError } from '../volume-errors.js';
 
 /**
- * Restores attachments that shared state has lost, e.g. because etcd was restored from an older state backup. The host that stores a
- * volume still knows the attachment, because the spec of its target contains the initiator and its CHAP account. So the host
- * records it again, before it applies the outdated records, which would disconnect containers that write.
+ * Restores attachments that shared state has lost, e.g. because etcd was restored from an older state backup.
+ * The host that stores a volume still knows the attachment, because the spec of its target contains the
+ * initiator and its CHAP account. So the host records it again, before it applies the outdated records, which
+ * would disconnect containers that write.
  *
  * Returns true if it has changed the records.
- * @throws `unavailable` if the records are older than what the target serves, and cannot be corrected now. The caller must not
- * go on: the target would forget the password of its initiator, which could not log in again.
+ * @throws `unavailable` if the records are older than what the target serves, and cannot be corrected now.
+ * The caller must not go on: the target would forget the password of its initiator, which could not log in
+ * again.
  */
 export async function restoreAttachment(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<boolean> {
   const { node, records, targets } = deps;
@@ -41,7 +46,10 @@ export async function restoreAttachment(ctx: Ctx, deps: VolumeDeps, wanted: Want
   }
 }
 
-/** After a restore, the cache may have the newer record of the volume without its attachment, as if it had been released. */
+/**
+ * After a restore, the cache may have the newer record of the volume without its attachment, as if it had
+ * been released.
+ */
 async function rejectIfPartlyRestored(
   ctx: Ctx,
   records: VolumeRecords,
@@ -74,7 +82,10 @@ async function recordAttachment(
   return true;
 }
 
-/** True if the target has a later epoch than the records, or the same one with another secret: each epoch has its own secret. */
+/**
+ * True if the target has a later epoch than the records, or the same one with another secret: each epoch has
+ * its own secret.
+ */
 function isAhead(served: Admission, records: VolumeRecords, volume: VolumeRecord): boolean {
   const attachment = records.attachment(volume.id);
   if (volume.status !== 'ready') return false;
@@ -85,9 +96,9 @@ function isAhead(served: Admission, records: VolumeRecords, volume: VolumeRecord
 /**
  * Gives the host that uses a volume a new attachment, because its last writes may be lost.
  *
- * Another host used the volume while this host lost power, or before somebody restored an earlier state of this host. Its last
- * writes may be missing on the disk, so its file system must not go on. With a new attachment, its device fails at once, and the
- * next mount repairs the file system.
+ * Another host used the volume while this host lost power, or before somebody restored an earlier state of
+ * this host. Its last writes may be missing on the disk, so its file system must not go on. With a new
+ * attachment, its device fails at once, and the next mount repairs the file system.
  * @throws `unavailable` if another host changes the records
  */
 export async function replaceAttachment(

@@ -1,4 +1,6 @@
-/** Notices what other programs do to the backing files of volumes in use, long before the next regular check. */
+/**
+ * Notices what other programs do to the backing files of volumes in use, long before the next regular check.
+ */
 import type { Ctx } from '../../context.js';
 import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { hasCode } from '../../errors.js';
@@ -30,7 +32,9 @@ export class BackingFileWatch {
     return this.#isServing;
   }
 
-  /** Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects. */
+  /**
+   * Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects.
+   */
   async watch(volume: VolumeRecord): Promise<boolean> {
     const { converger, node, sensors, work } = this.#deps;
     const { id, name, provision } = volume;
@@ -38,14 +42,18 @@ export class BackingFileWatch {
     const isDirect = converger.using.accessOf(id) === 'direct';
     return sensors.watch({ ...replicaOf(volume), isDirect }, (event) => {
       work.changes.note(name);
-      // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
+      // The plugin itself writes to the file of a thick volume, to allocate again what the volume has
+      // discarded.
       if (event !== 'written' || provision === 'thick' || this.#written.has(id)) return;
       this.#written.set(id, { volume, isConfirmed: false });
       void this.#markWritten(id);
     });
   }
 
-  /** Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still waits for a disk. */
+  /**
+   * Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still
+   * waits for a disk.
+   */
   async check(): Promise<VolumeRecord[]> {
     if (this.#isChecking) return [];
     this.#isChecking = true;

@@ -82,8 +82,8 @@ export function ownPlace({ node, pools }: Pick<CutoverDeps, 'pools' | 'node'>, p
 }
 
 /**
- * Returns the record of the volume's target on this host; null in a shared pool. One that exists keeps its address, because an initiator
- * may use it.
+ * Returns the record of the volume's target on this host; null in a shared pool. One that exists keeps its
+ * address, because an initiator may use it.
  */
 export async function ownTarget(
   ctx: Ctx,

@@ -28,7 +28,8 @@ export interface DataProblem {
 type Deps = Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'protection' | 'targets' | 'access'>;
 
 /**
- * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave data without a record.
+ * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave
+ * data without a record.
  * @throws `unavailable` if the pool holds no data
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
@@ -40,8 +41,8 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
 }
 
 /**
- * Reports problems before containers notice them: a volume in a full pool works until it needs a new block, and a volume whose
- * file was deleted works until its target stops. Null: no problem.
+ * Reports problems before containers notice them: a volume in a full pool works until it needs a new block,
+ * and a volume whose file was deleted works until its target stops. Null: no problem.
  */
 export async function findDataProblem(
   ctx: Ctx,
@@ -71,8 +72,8 @@ export async function findDataProblem(
 }
 
 /**
- * Identifies the file that containers use on this host. Empty if those of another host use a deleted file. Undefined: none, or
- * unknown.
+ * Identifies the file that containers use on this host. Empty if those of another host use a deleted file.
+ * Undefined: none, or unknown.
  */
 async function findOpenFile(
   ctx: Ctx,
@@ -85,7 +86,10 @@ async function findOpenFile(
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
 }
 
-/** Returns the message of `rejectReplacedFile`, or null if there is no problem or the file cannot be checked now. It is cheap. */
+/**
+ * Returns the message of `rejectReplacedFile`, or null if there is no problem or the file cannot be checked
+ * now. It is cheap.
+ */
 export async function findReplacedFile(
   deps: Deps,
   volume: VolumeRecord,
@@ -127,7 +131,9 @@ export async function explainMissingData(
   }
 }
 
-/** Adds the pool's problem to a failed mkfs or mount: in a full pool these programs report only an I/O error. */
+/**
+ * Adds the pool's problem to a failed mkfs or mount: in a full pool these programs report only an I/O error.
+ */
 export async function rethrowWithPoolProblem(
   deps: Deps,
   volume: VolumeRecord,

@@ -1,17 +1,21 @@
 /**
- * Decides the next steps of the host that stores a volume: for its replica, and for the target that serves it. A pure function.
- * A replica in a shared pool has no target, and its controller runs the plan (`controllerOf` in records/volume.ts).
+ * Decides the next steps of the host that stores a volume: for its replica, and for the target that serves
+ * it. A pure function. A replica in a shared pool has no target, and its controller runs the plan
+ * (`controllerOf` in records/volume.ts).
  *
  * INVARIANTS
- * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
- *   would hide that. A clone never gets blank data: an operation copies it (requests/cloning.ts).
- * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody has restored older records.
- * - The plan changes only the active replica. Any other one belongs to an operation, so its host only removes its target.
- * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
- *   logged in. A running target that the engine reports as exited is replaced at once, even in use, because nothing could stop it
- *   later.
- * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it. Only the records count:
- *   a host that is idle or cut off keeps its target awake.
+ * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is
+ *   lost, and an empty disk would hide that. A clone never gets blank data: an operation copies it
+ *   (requests/cloning.ts).
+ * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody
+ *   has restored older records.
+ * - The plan changes only the active replica. Any other one belongs to an operation, so its host only removes
+ *   its target.
+ * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no
+ *   initiator is logged in. A running target that the engine reports as exited is replaced at once, even in
+ *   use, because nothing could stop it later.
+ * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it.
+ *   Only the records count: a host that is idle or cut off keeps its target awake.
  */
 import type { CanRecreate } from '../../dataplane/vsm/targets.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -32,15 +36,24 @@ export interface ObservedStorage {
   readonly hasFormerTarget?: boolean;
   readonly target: {
     readonly present: boolean;
-    /** The target needs no change: it is ready and admits the initiator in the records, or direct access does not need it. */
+    /**
+     * The target needs no change: it is ready and admits the initiator in the records, or direct access does
+     * not need it.
+     */
     readonly upToDate: boolean;
-    /** Epoch of an attachment that the target rejects, because its last writes may have been lost when this host lost power. */
+    /**
+     * Epoch of an attachment that the target rejects, because its last writes may have been lost when this
+     * host lost power.
+     */
     readonly lostEpoch?: number | undefined;
     /** The target does not use the backing file: this host uses it directly, or was the last to do so. */
     readonly released: boolean;
     /** `no` also while the engine does not answer. */
     readonly canRecreate: CanRecreate;
-    /** No initiator has needed it for VSM_IDLE, so it need not run. `due`: it still does, and can be stopped now. */
+    /**
+     * No initiator has needed it for VSM_IDLE, so it need not run. `due`: it still does, and can be stopped
+     * now.
+     */
     readonly sleep?: 'due' | 'allowed' | undefined;
   };
 }
@@ -51,7 +64,9 @@ export type StoringStep =
   | 'createReplica'
   /** Extends the data, and records its size. */
   | 'growReplica'
-  /** Starts or changes the target to match the records. For direct access, it closes the backing file instead. */
+  /**
+   * Starts or changes the target to match the records. For direct access, it closes the backing file instead.
+   */
   | 'updateTarget'
   | 'recreateTarget'
   | 'sleepTarget'
@@ -129,14 +144,17 @@ function planTarget({ hasData, target }: ObservedStorage, isUnused: boolean): St
 }
 
 /**
- * Plans the growth of the replica. Only a target that matches the records can distinguish that growth from a foreign write: one that is
- * stopped would later find its file changed, and reject its initiator.
+ * Plans the growth of the replica. Only a target that matches the records can distinguish that growth from a
+ * foreign write: one that is stopped would later find its file changed, and reject its initiator.
  */
 export function planReplicaGrowth({ growsReplica, target }: ObservedStorage): StoringStep[] {
   return growsReplica === true && target.upToDate ? ['growReplica'] : [];
 }
 
-/** True if the target may still admit an initiator. Without its backing file a target cannot start, so it admits nobody. */
+/**
+ * True if the target may still admit an initiator. Without its backing file a target cannot start, so it
+ * admits nobody.
+ */
 export function mayAdmit({ hasData, target }: ObservedStorage): boolean {
   return !target.released && (hasData || target.upToDate);
 }

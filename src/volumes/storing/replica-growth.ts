@@ -12,8 +12,9 @@ import { replicaOf } from '../records/volume.js';
 export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'pools' | 'trash'>;
 
 /**
- * Returns the size that the replica should have. Its data is larger than the records say after a crash in the middle of a growth, and
- * after a restore of older records. Then the size of the data applies, because its file system may already use all of it.
+ * Returns the size that the replica should have. Its data is larger than the records say after a crash in the
+ * middle of a growth, and after a restore of older records. Then the size of the data applies, because its
+ * file system may already use all of it.
  */
 export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number | null): number {
   const { maxBytes, multipleBytes } = sizeLimits;
@@ -21,7 +22,10 @@ export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number |
   return Math.max(wantedBytes, stored);
 }
 
-/** Extends the data, then records its size. If the pool or the file system refuses the size, records that instead. */
+/**
+ * Extends the data, then records its size. If the pool or the file system refuses the size, records that
+ * instead.
+ */
 export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: VolumeRecord): Promise<void> {
   const { pools, records } = deps;
   const replica = replicaOf(volume);
@@ -57,7 +61,8 @@ async function extend(
   const replica = replicaOf(volume);
   const pool = pools.of(replica.pool);
   await pool.verify(replica);
-  // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
+  // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it
+  // checks the size again.
   rejectExcessiveGrowth(await pool.readHead(replica), wantedBytes, await grower.canGrow(fs));
   return trash.withHint(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
     pool.grow(ctx, replica, wantedBytes),

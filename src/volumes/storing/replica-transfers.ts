@@ -1,4 +1,7 @@
-/** Connects the pool that receives a replica with the one that has it (dataplane/pools/transfers.ts). The plugins only relay bytes. */
+/**
+ * Connects the pool that receives a replica with the one that has it (dataplane/pools/transfers.ts). The
+ * plugins only relay bytes.
+ */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';

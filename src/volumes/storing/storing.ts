@@ -1,4 +1,7 @@
-/** The part of a convergence on the host that stores a volume: observes its replica and its target, and carries out plan.ts. */
+/**
+ * The part of a convergence on the host that stores a volume: observes its replica and its target, and
+ * carries out plan.ts.
+ */
 import type { Ctx } from '../../context.js';
 import { PortTakenError } from '../../dataplane/roles/role-client.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
@@ -102,14 +105,18 @@ export class Storing {
     return { storedBytes, isInTrash: deleted?.hasData === true, target };
   }
 
-  /** Reads the records again before data is created, moved or deleted: another host may have become the controller. */
+  /**
+   * Reads the records again before data is created, moved or deleted: another host may have become the
+   * controller.
+   */
   async #observeSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { pools, records } = this.#deps;
     const replica = replicaOf(volume);
     const pool = pools.of(replica.pool);
     const isSettled = volume.status === 'ready' && !isRestoring(volume);
     const isInPlace = isSettled && !isInCutover(volume);
-    // The steps of using must not wait for the pool: each request is slow, and a pool that is down must not prevent a detach.
+    // The steps of using must not wait for the pool: each request is slow, and a pool that is down must not
+    // prevent a detach.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
     const storedBytes = await pool.sizeOf(replica);
@@ -137,7 +144,10 @@ export class Storing {
     };
   }
 
-  /** Needs current records: according to cached ones, the replica may be inactive although it has become the active one. */
+  /**
+   * Needs current records: according to cached ones, the replica may be inactive although it has become the
+   * active one.
+   */
   async #hasFormerTarget(ctx: Ctx, { volume, isStoredHere }: WantedVolume): Promise<boolean> {
     const { engine, node, records, targets } = this.#deps;
     const replica = replicaOn(volume, node);
@@ -219,9 +229,10 @@ export class Storing {
   }
 
   /**
-   * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
-   * if the pool holds other data. The state `deleting` is recorded before the deletion, and a retry only checks the disk: after a
-   * crash, the pool may be empty because the deletion had succeeded.
+   * Another host may have requested the removal while the pool's disk is not mounted here. So missing data
+   * counts as deleted only if the pool holds other data. The state `deleting` is recorded before the
+   * deletion, and a retry only checks the disk: after a crash, the pool may be empty because the deletion had
+   * succeeded.
    */
   async #markDeleting(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { pools, records } = this.#deps;
@@ -281,7 +292,10 @@ export class Storing {
     }
   }
 
-  /** False if the target has certainly never admitted the attachment of another host, for example because it was asleep. */
+  /**
+   * False if the target has certainly never admitted the attachment of another host, for example because it
+   * was asleep.
+   */
   async #mayBeLoggedIn(ctx: Ctx, { volume, attachment, isUsedHere }: WantedVolume): Promise<boolean> {
     if (attachment === null || isUsedHere) return false;
     const { lastAccount } = await this.#deps.targets.observe(ctx, replicaOf(volume));
@@ -337,7 +351,10 @@ function needsTarget({ volume, attachment, access, isStoredHere, isUsedHere }: W
   return attachment !== null && !(isUsedHere && access === 'direct');
 }
 
-/** While a volume is being created, a backing file of another size does not count: the plugin was killed while writing it. */
+/**
+ * While a volume is being created, a backing file of another size does not count: the plugin was killed while
+ * writing it.
+ */
 function hasData(volume: VolumeRecord, storedBytes: number | null): boolean {
   return volume.status === 'creating'
     ? storedBytes === activeReplica(volume).sizeBytes

@@ -40,7 +40,10 @@ export function restorableVolumes({ node, records }: Deps): DeletedVolume[] {
   });
 }
 
-/** Returns the deleted volume with this ID; otherwise those with this name, the most recently deleted first. The ID wins, because anybody can name a volume like another one's ID. */
+/**
+ * Returns the deleted volume with this ID; otherwise those with this name, the most recently deleted first.
+ * The ID wins, because anybody can name a volume like another one's ID.
+ */
 export function findDeleted(deps: Deps, nameOrId: string): DeletedVolume[] {
   const all = restorableVolumes(deps);
   const identified = all.filter(({ volume }) => volume.id === nameOrId);
@@ -68,8 +71,8 @@ export function restoreHint(name: string, restorable: readonly DeletedVolume[]):
 }
 
 /**
- * Returns the end of a message about a pool that lacks `missingBytes`; empty if its disk has no trash. It recommends a purge only if
- * that frees enough.
+ * Returns the end of a message about a pool that lacks `missingBytes`; empty if its disk has no trash. It
+ * recommends a purge only if that frees enough.
  */
 export function trashHint(
   trash: readonly { readonly allocatedBytes: number }[],
@@ -82,7 +85,10 @@ export function trashHint(
   return `${has}: list it with "docker openebs volume ls --deleted", and delete what you no longer need with "docker openebs volume rm --now ID"`;
 }
 
-/** The error for a name or ID that the trash does not have. It says so if the plugin has purged such a volume before its time. */
+/**
+ * The error for a name or ID that the trash does not have. It says so if the plugin has purged such a volume
+ * before its time.
+ */
 export function notInTrashError({ records }: Deps, nameOrId: string): AppError {
   const early = records.trash
     .earlyDeletions()

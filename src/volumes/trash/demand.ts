@@ -5,13 +5,19 @@ import { formatSize } from '../../lib/size.js';
 
 /** The space that writes need from the trash. Space that is only promised to volumes causes no demand. */
 export interface Demand {
-  /** Returns how many more free bytes the disk needs, if the trash occupies `trashBytes` of it. Nothing is purged for 0 or less. */
+  /**
+   * Returns how many more free bytes the disk needs, if the trash occupies `trashBytes` of it. Nothing is
+   * purged for 0 or less.
+   */
   bytesOn(disk: PoolDisk, trashBytes: number): number;
   /** For users: which writes would fail, and where. */
   readonly why: string;
 }
 
-/** With less free space, the next write of any program may fail. The plugin cannot see failed writes, so it must act before. */
+/**
+ * With less free space, the next write of any program may fail. The plugin cannot see failed writes, so it
+ * must act before.
+ */
 const FULL_BYTES = 64 * 2 ** 20;
 
 /** Returns the free space that other programs see: claims do not keep them from writing. */
@@ -20,7 +26,8 @@ export function unwrittenBytes({ freeBytes, claimedBytes = 0, rootFreeBytes }: P
 }
 
 /**
- * Returns the demand of writers that no balloon holds back: other programs on a disk, and all users of a shared pool.
+ * Returns the demand of writers that no balloon holds back: other programs on a disk, and all users of a
+ * shared pool.
  * @param recentBytes what they have just written
  */
 export function demandOfDisk(pool: string, recentBytes: number): Demand {
@@ -35,8 +42,8 @@ export function demandOfDisk(pool: string, recentBytes: number): Demand {
 }
 
 /**
- * Returns the oldest volumes that together free `bytes`, or all if they do not. It spares those that are not needed after all, because
- * a later one frees enough.
+ * Returns the oldest volumes that together free `bytes`, or all if they do not. It spares those that are not
+ * needed after all, because a later one frees enough.
  * @param trash the oldest first
  */
 export function chooseForPurge<Data extends Pick<TrashedReplica, 'allocatedBytes'>>(

@@ -1,8 +1,9 @@
 /**
- * Tells users about each volume that the plugin has purged before its time: with a record for `status`, an event and a notification.
+ * Tells users about each volume that the plugin has purged before its time: with a record for `status`, an
+ * event and a notification.
  *
- * A pool purges also while etcd is unavailable. So a report waits in a file of this host until it is delivered. A kill can repeat the
- * event and the notification.
+ * A pool purges also while etcd is unavailable. So a report waits in a file of this host until it is
+ * delivered. A kill can repeat the event and the notification.
  */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
@@ -49,7 +50,10 @@ export class EarlyDeletions {
     this.#target = { ctx, announcer };
   }
 
-  /** Saves a report, and delivers it in the background. Ignores a second one about the same volume. Never rejects. */
+  /**
+   * Saves a report, and delivers it in the background. Ignores a second one about the same volume. Never
+   * rejects.
+   */
   async report(ctx: Ctx, deletion: EarlyDeletion): Promise<void> {
     const { volumeId } = deletion;
     await this.#load();

@@ -1,6 +1,7 @@
 /**
- * Measures how long each deleted volume has been in the trash. Only the time in which the plugin runs counts, by the monotonic clock.
- * After a boot, the wall clock cannot tell days without power from a wrong date, and a wrong date must not empty the trash.
+ * Measures how long each deleted volume has been in the trash. Only the time in which the plugin runs counts,
+ * by the monotonic clock. After a boot, the wall clock cannot tell days without power from a wrong date, and
+ * a wrong date must not empty the trash.
  */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
@@ -35,14 +36,18 @@ export class Expiry {
   }
 
   /**
-   * Returns how much longer a volume stays; 0 or less if its time is over. The first call for a stay starts to measure it.
+   * Returns how much longer a volume stays; 0 or less if its time is over. The first call for a stay starts
+   * to measure it.
    * @param keepMs replaces the setting of this host
    */
   leftMs(stay: Stay, keepMs = this.#keepMs): number {
     return keepMs - this.#ageMs(keyOf(stay));
   }
 
-  /** Measures these stays, forgets all others, and saves the ages now and then. Call it regularly. Never throws. */
+  /**
+   * Measures these stays, forgets all others, and saves the ages now and then. Call it regularly. Never
+   * throws.
+   */
   async track(stays: readonly Stay[]): Promise<void> {
     this.#earlier ??= await this.#read();
     const keys = new Set(stays.map(keyOf));

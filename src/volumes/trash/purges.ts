@@ -2,10 +2,12 @@
  * Deletes data in the trash for good, and prevents races with a restore.
  *
  * INVARIANTS
- * - A purge first marks the record, which excludes a restore. Only a pool of this host that needs space does not wait for an unavailable etcd.
+ * - A purge first marks the record, which excludes a restore. Only a pool of this host that needs space does
+ *   not wait for an unavailable etcd.
  * - Nobody waits for etcd while it holds the lock of a volume. A pool that needs space would wait too.
  * - A purge never touches data outside of the trash, whatever the records say.
- * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
+ * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true
+ *   reason.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
@@ -24,7 +26,10 @@ export interface PurgesDeps {
   readonly pools: Pools;
 }
 
-/** Purges one volume for a pool that needs space. Returns false if the data stays, so that the caller can go on with the next one. */
+/**
+ * Purges one volume for a pool that needs space. Returns false if the data stays, so that the caller can go
+ * on with the next one.
+ */
 export type UrgentPurge = (data: TrashedReplica) => Promise<boolean>;
 
 type Cause = NonNullable<DeletionMark['cause']>;
@@ -43,7 +48,10 @@ export class Purges {
   readonly #earlyDeletions: Pick<EarlyDeletions, 'report'>;
   /** By volume ID: a purge and a restore of the same data never overlap. */
   readonly #locks = new KeyedMutex();
-  /** IDs of the volumes whose purge has failed. A full pool retries often, but the failure is logged only once. */
+  /**
+   * IDs of the volumes whose purge has failed. A full pool retries often, but the failure is logged only
+   * once.
+   */
   readonly #undeletable = new Set<string>();
 
   constructor(deps: PurgesDeps, earlyDeletions: Pick<EarlyDeletions, 'report'>) {
@@ -73,7 +81,9 @@ export class Purges {
     return true;
   }
 
-  /** Begins a series of purges for writes that need space. An unavailable etcd delays the series only once. */
+  /**
+   * Begins a series of purges for writes that need space. An unavailable etcd delays the series only once.
+   */
   urgently(ctx: Ctx, why: string): UrgentPurge {
     const early: Cause = { why, isEarly: true };
     let hasEtcd = true;
@@ -105,7 +115,10 @@ export class Purges {
     };
   }
 
-  /** Reports the purge of a volume whose data is gone, if its mark says that it was early. Call it before the record is removed. */
+  /**
+   * Reports the purge of a volume whose data is gone, if its mark says that it was early. Call it before the
+   * record is removed.
+   */
   async reportInterrupted(ctx: Ctx, { volume, deletion }: DeletedVolume): Promise<void> {
     if (deletion.cause?.isEarly !== true) return;
     const data = { ...replicaOf(volume), allocatedBytes: deletion.allocatedBytes };
@@ -127,7 +140,8 @@ export class Purges {
   }
 
   /**
-   * Makes sure that nobody restores the data. Returns the cause of the first mark, or null if a restore was faster.
+   * Makes sure that nobody restores the data. Returns the cause of the first mark, or null if a restore was
+   * faster.
    * @throws if etcd is unavailable
    */
   async #mark(ctx: Ctx, replica: ReplicaKey, cause: Cause): Promise<Cause | null> {
@@ -142,7 +156,10 @@ export class Purges {
     return null;
   }
 
-  /** Allows the restore of data that has survived a purge. Otherwise a pool that is read-only for a while would lose its whole trash. */
+  /**
+   * Allows the restore of data that has survived a purge. Otherwise a pool that is read-only for a while
+   * would lose its whole trash.
+   */
   async #unmark(ctx: Ctx, replica: ReplicaKey): Promise<void> {
     const { pools, records } = this.#deps;
     const known = records.trash.get(replica.volumeId);

@@ -1,6 +1,6 @@
 /**
- * The regular check of the trash: purges what is due, and corrects the records to match the pools. So the trash survives a restore
- * of older records, and the move of its host to another cluster.
+ * The regular check of the trash: purges what is due, and corrects the records to match the pools. So the
+ * trash survives a restore of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
 import type { ReplicaKey, TrashedReplica } from '../../dataplane/pools/pool.js';
@@ -45,7 +45,9 @@ export class Tidying {
     this.#deps = deps;
   }
 
-  /** Checks all that the pools have, the oldest first, and all records. Never throws: the next call retries. */
+  /**
+   * Checks all that the pools have, the oldest first, and all records. Never throws: the next call retries.
+   */
   async run(ctx: Ctx, stored: readonly TrashedReplica[], scope: PoolScope): Promise<void> {
     const { expiry, records } = this.#deps;
     const recorded = records.trash.all();
@@ -96,7 +98,10 @@ export class Tidying {
     return deletedAt !== known.deletion.deletedAt || movedMs > EXPIRY_TOLERANCE_MS;
   }
 
-  /** Reads the data again: since the list was made, a user may have restored the volume and removed it once more. */
+  /**
+   * Reads the data again: since the list was made, a user may have restored the volume and removed it once
+   * more.
+   */
   async #tidyData(ctx: Ctx, replica: ReplicaKey): Promise<void> {
     const { pools, purges } = this.#deps;
     const pool = pools.of(replica.pool);

@@ -1,9 +1,9 @@
 /**
- * Carries out the commands of users about the trash, on any host. Each only changes the records, and then waits for the host that
- * stores the data. That host finishes the work even if this one fails.
+ * Carries out the commands of users about the trash, on any host. Each only changes the records, and then
+ * waits for the host that stores the data. That host finishes the work even if this one fails.
  *
- * A restored volume has the status `ready` from the start, and only its replica says `restoring`. So nothing that creates a volume, or
- * undoes a failed create, ever applies to it.
+ * A restored volume has the status `ready` from the start, and only its replica says `restoring`. So nothing
+ * that creates a volume, or undoes a failed create, ever applies to it.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { scopeOf } from '../../dataplane/pools/pools.js';
@@ -95,7 +95,8 @@ export class TrashService {
   }
 
   /**
-   * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in the trash by its ID.
+   * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in
+   * the trash by its ID.
    * @throws `not_found`; `in_use`; `conflict` if only deleted volumes have the name
    */
   async remove(caller: Ctx, nameOrId: string, { now }: { readonly now: boolean }): Promise<void> {
@@ -116,7 +117,10 @@ export class TrashService {
     ctx.log.info({ volume: volume.name, now }, 'volume removed');
   }
 
-  /** Docker creates a local volume when a container names a removed one. Containers would go on using that one instead of the restored data. */
+  /**
+   * Docker creates a local volume when a container names a removed one. Containers would go on using that one
+   * instead of the restored data.
+   */
   async #rejectIfHidden(ctx: Ctx, { volume }: DeletedVolume, name: string): Promise<void> {
     if (!(await this.#deps.engine.localVolumes(ctx)).has(name)) return;
     const text =

@@ -1,10 +1,12 @@
 /**
- * The trash of this host: takes removed volumes, and gives their space back when writes need it. storing/plan.ts says when a volume
- * moves into the trash and out of it.
+ * The trash of this host: takes removed volumes, and gives their space back when writes need it.
+ * storing/plan.ts says when a volume moves into the trash and out of it.
  *
  * INVARIANTS
- * - The pools say what is in the trash, and the records follow them (tidying.ts). So space can be reclaimed without etcd.
- * - Only a write takes space from the trash (`Demand`). A command that lacks room fails, and names the trash (`hint`).
+ * - The pools say what is in the trash, and the records follow them (tidying.ts). So space can be reclaimed
+ *   without etcd.
+ * - Only a write takes space from the trash (`Demand`). A command that lacks room fails, and names the trash
+ *   (`hint`).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
@@ -37,7 +39,10 @@ export interface TrashDeps extends PurgesDeps {
 const TIDY_MS = 60_000;
 /** Covers three measurements of a shared pool on an idle host. */
 const WRITES_MS = 150_000;
-/** A fast writer always needs more. After this many rounds the caller goes on, because the balloons must not wait for it. */
+/**
+ * A fast writer always needs more. After this many rounds the caller goes on, because the balloons must not
+ * wait for it.
+ */
 const ROUNDS = 2;
 
 /** The trash of all pools of this host. */
@@ -74,7 +79,10 @@ export class Trash {
     return bytesOf(await this.#trashOnDiskOf(pool).catch(() => []));
   }
 
-  /** Returns the end of a message about a pool that lacks `missingBytes`: what its trash has. Empty if it has nothing. Never rejects. */
+  /**
+   * Returns the end of a message about a pool that lacks `missingBytes`: what its trash has. Empty if it has
+   * nothing. Never rejects.
+   */
   async hint(pool: string, missingBytes: number): Promise<string> {
     return trashHint(await this.#trashOnDiskOf(pool).catch(() => []), missingBytes);
   }
@@ -151,8 +159,8 @@ export class Trash {
   }
 
   /**
-   * Purges for the writers that no balloon holds back, if the disk of a pool is full or about to be. Call it with each regular measurement
-   * of the disk. Returns true if it has freed space. Never rejects.
+   * Purges for the writers that no balloon holds back, if the disk of a pool is full or about to be. Call it
+   * with each regular measurement of the disk. Returns true if it has freed space. Never rejects.
    */
   async relieve(ctx: Ctx, pool: string, disk: PoolDisk): Promise<boolean> {
     const demand = demandOfDisk(pool, this.#writes.note(disk.id, disk.sizeBytes - unwrittenBytes(disk)));
@@ -160,8 +168,8 @@ export class Trash {
   }
 
   /**
-   * Purges as many volumes on the disk of a pool as `demand` needs. Returns true if it has freed space. Never throws: the caller finds
-   * out by itself that the pool is full or has failed.
+   * Purges as many volumes on the disk of a pool as `demand` needs. Returns true if it has freed space. Never
+   * throws: the caller finds out by itself that the pool is full or has failed.
    */
   async reclaim(ctx: Ctx, pool: string, demand: Demand): Promise<boolean> {
     try {
@@ -182,7 +190,8 @@ export class Trash {
     let rounds = 0;
     while (left.size > 0 && !ctx.signal.aborted) {
       const before = await pools.of(pool).disk();
-      // ext4 shows no free space until it has the blocks for root back, so a round can end without a visible gain.
+      // ext4 shows no free space until it has the blocks for root back, so a round can end without a visible
+      // gain.
       if (rounds >= ROUNDS && before.freeBytes > 0) break;
       const chosen = chooseForPurge([...left], demand.bytesOn(before, bytesOf([...left])));
       if (chosen.length === 0) break;

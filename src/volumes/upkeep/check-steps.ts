@@ -1,4 +1,7 @@
-/** The parts of the check of one volume (upkeep.ts) that come before and after its plans. The caller holds the volume's lock. */
+/**
+ * The parts of the check of one volume (upkeep.ts) that come before and after its plans. The caller holds the
+ * volume's lock.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -9,7 +12,10 @@ import type { ServiceDeps } from '../service-deps.js';
 import { recordAdmission } from '../storing/admissions.js';
 import { findDataProblem } from '../storing/data-problems.js';
 
-/** The time for a write to etcd. It is short, because a mount, which needs no etcd, may be waiting for the volume's lock. */
+/**
+ * The time for a write to etcd. It is short, because a mount, which needs no etcd, may be waiting for the
+ * volume's lock.
+ */
 const RECORD_MS = 1000;
 
 /** Updates the problem that the volume's Status shows. Returns true if there is none. */
@@ -29,7 +35,10 @@ export function isGrowing(deps: ServiceDeps, volume: VolumeRecord): boolean {
   return (counts.total(volume.id) > 0 || isHeldByOperation(volume, node)) && mustGrowMounted(volume);
 }
 
-/** Returns true if the volume needs no further check: no step waits for the engine, for etcd or for time, and an event would announce each change. */
+/**
+ * Returns true if the volume needs no further check: no step waits for the engine, for etcd or for time, and
+ * an event would announce each change.
+ */
 export function isAtRest(deps: ServiceDeps, { id, status, provision }: VolumeRecord): boolean {
   const { converger, counts, node, records } = deps;
   const attachment = records.attachment(id);
@@ -47,7 +56,9 @@ export function isAtRest(deps: ServiceDeps, { id, status, provision }: VolumeRec
   );
 }
 
-/** Tells the other hosts whom the target has admitted, and whether it is asleep. Returns false if that failed. */
+/**
+ * Tells the other hosts whom the target has admitted, and whether it is asleep. Returns false if that failed.
+ */
 export async function recordTarget(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<boolean> {
   const { converger, node, records } = deps;
   try {
@@ -88,7 +99,9 @@ function isAwaited(volume: VolumeRecord): boolean {
   return volume.status === 'creating' || (volume.status === 'ready' && isRestoring(volume));
 }
 
-/** Stops serving the volume on a host that has the node ID of another one: the data here is an outdated copy. */
+/**
+ * Stops serving the volume on a host that has the node ID of another one: the data here is an outdated copy.
+ */
 export async function stopServing(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<void> {
   const { name } = volume;
   const { targets } = deps;

@@ -1,8 +1,9 @@
 /**
  * Finds volumes that Docker's own volumes hide on this host.
  *
- * If a container starts while the plugin does not answer, Docker creates an empty local volume with the name of the plugin's
- * volume. From then on, containers on this host use the local one, and Docker says nothing about it.
+ * If a container starts while the plugin does not answer, Docker creates an empty local volume with the name
+ * of the plugin's volume. From then on, containers on this host use the local one, and Docker says nothing
+ * about it.
  */
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
@@ -57,7 +58,9 @@ export class HiddenVolumes {
 }
 
 /**
- * Describes the problem and its remedy. Users may repeat the command, or run it later or on another host. So the command must match only the local volume: once that is gone, "docker volume rm" alone would delete the volume of the cluster.
+ * Describes the problem and its remedy. Users may repeat the command, or run it later or on another host. So
+ * the command must match only the local volume: once that is gone, "docker volume rm" alone would delete the
+ * volume of the cluster.
  */
 function describe(name: string, host: string, directory: string): string {
   return (

@@ -1,4 +1,7 @@
-/** Ends the writes to a backing file that a mount hides, or whose pool has lost its image (dataplane/pools/file/hidden-files.ts). */
+/**
+ * Ends the writes to a backing file that a mount hides, or whose pool has lost its image
+ * (dataplane/pools/file/hidden-files.ts).
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { LostWrites } from '../../dataplane/pools/file/hidden-files.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -12,8 +15,9 @@ import { endCachedReads } from '../using/fencing.js';
 const FLUSH_MS = 300;
 
 /**
- * Cuts the containers of a volume off from its file if a mount hides that. They then have a dead device. It is no step of a plan, because
- * it must not wait for etcd or the engine. The caller holds the volume's lock. Never rejects: the next check tries again.
+ * Cuts the containers of a volume off from its file if a mount hides that. They then have a dead device. It
+ * is no step of a plan, because it must not wait for etcd or the engine. The caller holds the volume's lock.
+ * Never rejects: the next check tries again.
  */
 export async function stopHiddenWrites(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<void> {
   const { hiddenFiles, node, protection, records } = deps;

@@ -1,11 +1,12 @@
 /**
- * Removes the leftovers of volumes that other hosts removed while this host was unavailable: devices, mounts and mount counts.
- * Also removes the mountpoints of all removed volumes. Data without a record is only reported, never
- * removed (orphaned-items.ts).
+ * Removes the leftovers of volumes that other hosts removed while this host was unavailable: devices, mounts
+ * and mount counts. Also removes the mountpoints of all removed volumes. Data without a record is only
+ * reported, never removed (orphaned-items.ts).
  *
- * If another node took the volume over before the removal, there is an eviction record, and the target is gone. Containers that
- * use the device here hang, and the engine cannot kill them, so the device is removed by force. Without an eviction record the
- * target may still serve, e.g. after etcd was restored from an older state backup. Then devices in use are kept.
+ * If another node took the volume over before the removal, there is an eviction record, and the target is
+ * gone. Containers that use the device here hang, and the engine cannot kill them, so the device is removed
+ * by force. Without an eviction record the target may still serve, e.g. after etcd was restored from an older
+ * state backup. Then devices in use are kept.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
@@ -79,7 +80,8 @@ function deleteAbandoned(
       if (records.isPoolUsed(node, pool)) await pools.of(pool).requireData();
       // This host may still be creating it.
       await work.locks.run(limited, name, async () => {
-        // If etcd was restored from an older state backup, its records may not show that a host has used the volume.
+        // If etcd was restored from an older state backup, its records may not show that a host has used the
+        // volume.
         if ((await targets.readAdmission(id)) !== null)
           throw new AppError(
             'in_use',

@@ -1,7 +1,7 @@
 /**
- * Finds data and containers of volumes that have no record, e.g. after etcd was restored from an older state backup, and data that
- * belongs to another node, e.g. after this host was reinstalled. They are reported and never removed, because they may hold the
- * only copy of a user's data.
+ * Finds data and containers of volumes that have no record, e.g. after etcd was restored from an older state
+ * backup, and data that belongs to another node, e.g. after this host was reinstalled. They are reported and
+ * never removed, because they may hold the only copy of a user's data.
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
@@ -62,7 +62,9 @@ export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promi
   ];
 }
 
-/** Finds the old data of moved volumes that this host does not delete by itself (services/moves/leftovers.ts). */
+/**
+ * Finds the old data of moved volumes that this host does not delete by itself (services/moves/leftovers.ts).
+ */
 async function lastCopies({ paths, pools, records }: OrphanedItemDeps): Promise<OrphanedItem[]> {
   // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
   return (await pools.collect('host', (pool) => pool.listMoved())).flatMap((moved) => {
@@ -103,7 +105,9 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
   return orphanedItems;
 }
 
-/** Explains data of a volume that a host stores elsewhere according to the records. Null for any other data. */
+/**
+ * Explains data of a volume that a host stores elsewhere according to the records. Null for any other data.
+ */
 function explainMisplaced(
   deps: OrphanedItemDeps,
   pool: string,
@@ -138,7 +142,10 @@ interface OrphanedData {
   readonly isUsedHere: boolean;
 }
 
-/** Returns the advice for data without a record. It never advises to delete what containers still use, here or on another host. */
+/**
+ * Returns the advice for data without a record. It never advises to delete what containers still use, here or
+ * on another host.
+ */
 async function hintFor(
   ctx: Ctx,
   deps: OrphanedItemDeps,
@@ -183,7 +190,10 @@ async function hintForUsed(
   return `containers (${who}) still write to ${volume}, which has no record any more: copy its files out of them, then stop them: ${COPY_OUT}`;
 }
 
-/** Explains data that the records assign to another node. A reinstalled host has a new ID. So has a cloned one, which must not get that of the original. */
+/**
+ * Explains data that the records assign to another node. A reinstalled host has a new ID. So has a cloned
+ * one, which must not get that of the original.
+ */
 function ofFormerNode(
   { volume, node }: TargetRecord,
   host: string,
@@ -199,7 +209,10 @@ function ofFormerNode(
   };
 }
 
-/** An initiator without a record remains only while containers use its device (leftovers.ts), so users must not remove it. */
+/**
+ * An initiator without a record remains only while containers use its device (leftovers.ts), so users must
+ * not remove it.
+ */
 async function orphanedContainers(
   { paths, roles, records }: OrphanedItemDeps,
   data: readonly OrphanedItem[],

@@ -1,4 +1,7 @@
-/** Corrects the mount counts of a volume. They go wrong when the engine or the plugin stops between a mount and its unmount. */
+/**
+ * Corrects the mount counts of a volume. They go wrong when the engine or the plugin stops between a mount
+ * and its unmount.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
@@ -14,16 +17,22 @@ import type { MountOrigin } from '../using/mount-counts.js';
 export type CountState = 'counted' | 'uncertain' | 'unknown';
 
 /**
- * How long a device must be idle before the count of a mount without a container is removed. The engine copies an image's files
- * into a new volume before it lists the container. During that copy ext4 writes its journal every 5 s, and Linux writes other
- * changes after 30 s.
+ * How long a device must be idle before the count of a mount without a container is removed. The engine
+ * copies an image's files into a new volume before it lists the container. During that copy ext4 writes its
+ * journal every 5 s, and Linux writes other changes after 30 s.
  */
 const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000 };
 
-/** How long a check waits for the state of a container. Meanwhile, mounts and unmounts of the volume wait for its lock. */
+/**
+ * How long a check waits for the state of a container. Meanwhile, mounts and unmounts of the volume wait for
+ * its lock.
+ */
 const INSPECT_MS = 5000;
 
-/** Brings the counts in line with the attachment and with the engine's containers. The caller holds the volume's lock. */
+/**
+ * Brings the counts in line with the attachment and with the engine's containers. The caller holds the
+ * volume's lock.
+ */
 export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, node } = deps;
   const { name } = volume;
@@ -35,22 +44,26 @@ export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
   // If another node has the volume attached, the counts on this host are stale, except for a direct device.
   if (!records.isAttachedElsewhere(volume.id, node)) return recount(ctx, deps, volume);
   if (counts.total(volume.id) > 0) {
-    // A direct device has the lock of the backing file, so the other node cannot have written: this host keeps the volume.
+    // A direct device has the lock of the backing file, so the other node cannot have written: this host
+    // keeps the volume.
     const { kind, state } = await deps.access.observe(ctx, volume.id);
     if (kind !== 'direct' || state === 'absent') await counts.clear(volume.id);
   }
   return 'counted';
 }
 
-/** Compares the mount counts with the engine's containers. Removes counts that have no container, and adds missing counts. */
+/**
+ * Compares the mount counts with the engine's containers. Removes counts that have no container, and adds
+ * missing counts.
+ */
 async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, engine, node, work } = deps;
   const isCounted = counts.total(volume.id) > 0;
   if (!isCounted && records.usedBy(volume) !== node) return 'counted';
   // This is read before the list: an engine that restarts after it may have containers that the list lacks.
   const origin = counts.originOf(volume.id);
-  // A starting engine is not asked: it answers only after it has mounted the volumes of its containers, and these mounts
-  // would wait for the volume's lock, which the caller holds.
+  // A starting engine is not asked: it answers only after it has mounted the volumes of its containers, and
+  // these mounts would wait for the volume's lock, which the caller holds.
   const users = (await engine.answers(ctx))
     ? await engine.volumeUsers(ctx, volume.name).catch(() => null)
     : null;
@@ -61,9 +74,10 @@ async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promi
 }
 
 /**
- * Returns how many of the listed containers to count. The engine lists a container that has unmounted this volume until it has
- * unmounted all others and saved its state, and an inspection waits for that. So containers are inspected before a count rises.
- * One that cannot be inspected counts: a count that is too high only delays the release, until the volume is quiet.
+ * Returns how many of the listed containers to count. The engine lists a container that has unmounted this
+ * volume until it has unmounted all others and saved its state, and an inspection waits for that. So
+ * containers are inspected before a count rises. One that cannot be inspected counts: a count that is too
+ * high only delays the release, until the volume is quiet.
  */
 async function holdersAmong(
   ctx: Ctx,
@@ -83,7 +97,10 @@ async function holdersAmong(
   return Math.max(counted, running.length);
 }
 
-/** Returns true if a mount without a container is certainly not that of a container which the engine is still creating. */
+/**
+ * Returns true if a mount without a container is certainly not that of a container which the engine is still
+ * creating.
+ */
 async function isStale(
   ctx: Ctx,
   deps: ServiceDeps,

@@ -1,6 +1,6 @@
 /**
- * Maintains this host's volumes between driver calls: applies changes of the records, and regularly checks the volumes to which
- * something has happened (converge/changes.ts).
+ * Maintains this host's volumes between driver calls: applies changes of the records, and regularly checks
+ * the volumes to which something has happened (converge/changes.ts).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { actionName, routineActions, type StreamItem } from '../../docker/docker-event.js';
@@ -70,13 +70,15 @@ export class Upkeep {
 
   /**
    * Applies the requested state of the volumes. If that fails for a volume, its Status shows why.
-   * @param which `changed` leaves out settled volumes, except for one, round-robin, in case a change has gone unnoticed.
+   * @param which `changed` leaves out settled volumes, except for one, round-robin, in case a change has gone
+   * unnoticed.
    */
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
     const devices = new Set(await access.list(which === 'changed'));
     const volumes = records.volumes();
-    // The volumes that this host stores come first, because the check of another one may have to wait for its host.
+    // The volumes that this host stores come first, because the check of another one may have to wait for its
+    // host.
     const ordered = [true, false].flatMap((isHere) =>
       volumes.filter((volume) => isStoredOn(volume, node) === isHere),
     );
@@ -104,7 +106,10 @@ export class Upkeep {
     if (which !== 'urgent') await removeLeftovers(ctx, this.#deps, devices);
   }
 
-  /** A shared pool that does not answer must delay no other volumes. So its checks have their own slots, and continue in the background. */
+  /**
+   * A shared pool that does not answer must delay no other volumes. So its checks have their own slots, and
+   * continue in the background.
+   */
   async #checkSharedPool(
     ctx: Ctx,
     pool: string,
@@ -121,7 +126,10 @@ export class Upkeep {
     });
   }
 
-  /** Returns true if nothing has happened to the volume. It asks the volume's running roles, because they can fail without an event. */
+  /**
+   * Returns true if nothing has happened to the volume. It asks the volume's running roles, because they can
+   * fail without an event.
+   */
   async #isSettled(ctx: Ctx, { id, name }: VolumeRecord): Promise<boolean> {
     const { sensors, work } = this.#deps;
     const fingerprint = work.changes.fingerprintOf(name);
@@ -166,7 +174,10 @@ export class Upkeep {
     this.#followRecords(ctx, hasEngineStarted);
   }
 
-  /** Each event has its own pause and its own slots, so that its check neither comes too early nor waits for others. */
+  /**
+   * Each event has its own pause and its own slots, so that its check neither comes too early nor waits for
+   * others.
+   */
   #followEvents(ctx: Ctx, queue: WorkQueue): void {
     const check = (name: string) => {
       queue.add(name);
@@ -201,7 +212,10 @@ export class Upkeep {
     });
   }
 
-  /** Does what a driver call leaves to the background. A host is not notified of its own changes of the records. */
+  /**
+   * Does what a driver call leaves to the background. A host is not notified of its own changes of the
+   * records.
+   */
   async #followCalls(ctx: Ctx): Promise<void> {
     const { records, work } = this.#deps;
     for await (const name of work.convergedByCalls(ctx.signal)) {
@@ -213,7 +227,10 @@ export class Upkeep {
     }
   }
 
-  /** Continues a growth of the volume soon. Call it after asking for one: a host is not notified of its own changes of the records. */
+  /**
+   * Continues a growth of the volume soon. Call it after asking for one: a host is not notified of its own
+   * changes of the records.
+   */
   followGrowth(name: string): void {
     const volume = attempt(() => this.#deps.records.volume(name));
     if (!volume || !isGrowing(this.#deps, volume)) return;
@@ -227,12 +244,13 @@ export class Upkeep {
   }
 
   /**
-   * Unmounts the volumes of devices that are stopping (`draining`), because a device stops only after its last unmount, and an
-   * engine that starts or stops waits for that. A timer calls this often.
+   * Unmounts the volumes of devices that are stopping (`draining`), because a device stops only after its
+   * last unmount, and an engine that starts or stops waits for that. A timer calls this often.
    */
   async unmountStoppingDevices(ctx: Ctx): Promise<void> {
     const { records, counts, converger, work, node } = this.#deps;
-    // An attached volume without a count is included, because counts can be lost while the volume is still mounted.
+    // An attached volume without a count is included, because counts can be lost while the volume is still
+    // mounted.
     const isMounted = ({ id }: VolumeRecord) => counts.total(id) > 0 || records.holder(id) === node;
     // Only an initiator stops, and Docker's event about that unsettles its volume.
     const mayStop = ({ id, name }: VolumeRecord) =>
@@ -251,7 +269,10 @@ export class Upkeep {
     return this.#files.isServing;
   }
 
-  /** Looks for replaced backing files and pool images, and checks their volumes at once. A timer calls this often. */
+  /**
+   * Looks for replaced backing files and pool images, and checks their volumes at once. A timer calls this
+   * often.
+   */
   async checkBackingFiles(ctx: Ctx): Promise<void> {
     void this.#deps.hiddenFiles.checkImages();
     await forEachConcurrently(await this.#files.check(), RECONCILED_AT_ONCE, ({ id, name }) =>
@@ -269,7 +290,9 @@ export class Upkeep {
     if (volume) await this.#reconcileNamed(background, volume.name, new Set(), 'all');
   }
 
-  /** Watches the volume's files and the mounts over them, and sets the time at which its target falls asleep. */
+  /**
+   * Watches the volume's files and the mounts over them, and sets the time at which its target falls asleep.
+   */
   #followVolume(volume: VolumeRecord): void {
     const sleepsInMs = this.#deps.converger.storing.idle.sleepsInMs(volume.id);
     this.#idleTargets?.remove(volume.name);
@@ -282,7 +305,8 @@ export class Upkeep {
   }
 
   /**
-   * Checks one volume if it concerns this host. Never throws: the volume's Status reports an unreadable record.
+   * Checks one volume if it concerns this host. Never throws: the volume's Status reports an unreadable
+   * record.
    * @param devices IDs of the volumes that have a device here
    */
   async #reconcileNamed(ctx: Ctx, name: string, devices: ReadonlySet<string>, which: Which): Promise<void> {
@@ -337,8 +361,8 @@ export class Upkeep {
   }
 
   /**
-   * Reports the state of a volume after its convergence. Returns true if it needs no further check. It reads the record again,
-   * because the convergence has followed each change of it, even a removal.
+   * Reports the state of a volume after its convergence. Returns true if it needs no further check. It reads
+   * the record again, because the convergence has followed each change of it, even a removal.
    */
   async #endCheck(ctx: Ctx, { id, name }: VolumeRecord): Promise<boolean> {
     const volume = this.#deps.records.volume(name);
@@ -365,7 +389,9 @@ export class Upkeep {
   }
 }
 
-/** The queue does not retry: a volume whose check has failed is not settled, so the regular check repeats it. */
+/**
+ * The queue does not retry: a volume whose check has failed is not settled, so the regular check repeats it.
+ */
 function createCheckQueue(
   ctx: Ctx,
   check: (name: string) => Promise<void>,

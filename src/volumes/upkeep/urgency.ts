@@ -33,8 +33,9 @@ function mayLackUnmount({ id }: VolumeRecord, { counts }: Deps): boolean {
 }
 
 /**
- * After `docker kill`, the engine ignores the restart policy, and writes wait until the plugin starts the target. A target that
- * stops cleanly does not count: the engine may be shutting down, and must find the container when it starts again.
+ * After `docker kill`, the engine ignores the restart policy, and writes wait until the plugin starts the
+ * target. A target that stops cleanly does not count: the engine may be shutting down, and must find the
+ * container when it starts again.
  */
 function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
   const isTarget = type === 'container' && roleInEvent(attributes) === 'target';
@@ -42,12 +43,14 @@ function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
 }
 
 /**
- * Returns true if the check of the volume must not wait until the engine has started. That is so in these cases:
- * - Containers used it on the host that stores it when the plugin stopped. The new process has to mount it again before it can give it
- *   space that has become free (balloons.ts).
- * - An earlier process died while it created, restored, received or removed the volume. The engine does not repeat such a create once Get
- *   returns the unfinished volume.
- * - Another host may be waiting, because it has the volume attached, or because the target has an outdated address.
+ * Returns true if the check of the volume must not wait until the engine has started. That is so in these
+ * cases:
+ * - Containers used it on the host that stores it when the plugin stopped. The new process has to mount it
+ *   again before it can give it space that has become free (balloons.ts).
+ * - An earlier process died while it created, restored, received or removed the volume. The engine does not
+ *   repeat such a create once Get returns the unfinished volume.
+ * - Another host may be waiting, because it has the volume attached, or because the target has an outdated
+ *   address.
  */
 export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean {
   const { records, node, counts } = deps;

@@ -1,12 +1,12 @@
 /**
- * Acquires the attachment of a volume for this node, and attaches its device. The attachment may be free, held by a live node, or
- * held by a node that is unavailable.
+ * Acquires the attachment of a volume for this node, and attaches its device. The attachment may be free,
+ * held by a live node, or held by a node that is unavailable.
  *
  * INVARIANTS
- * - A live node never loses an attachment: the transaction that takes it over checks the node's heartbeat. So nothing is taken
- *   over while etcd is unavailable.
- * - A node that is only cut off from etcd can lose its volume, but no data is damaged: the target ends all sessions of the old
- *   attachment before it admits the new one (Target.pm).
+ * - A live node never loses an attachment: the transaction that takes it over checks the node's heartbeat. So
+ *   nothing is taken over while etcd is unavailable.
+ * - A node that is only cut off from etcd can lose its volume, but no data is damaged: the target ends all
+ *   sessions of the old attachment before it admits the new one (Target.pm).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { MissingDeviceError } from '../../dataplane/missing-device.js';
@@ -40,14 +40,15 @@ import { isBeingReleased } from './remote-release.js';
 
 const POLL_MS = 250;
 /**
- * How long to wait for a live node that still counts a mount of the volume. Docker 20.10 reports a container as stopped before
- * it unmounts the volume.
+ * How long to wait for a live node that still counts a mount of the volume. Docker 20.10 reports a container
+ * as stopped before it unmounts the volume.
  */
 const RELEASING_MS = 3000;
 
 /**
  * Waits until the attachment is free or can be taken over. `last`: see `VolumeRecords.attach`.
- * @throws `in_use` while another node has it, `unavailable` or `conflict` if the volume's target cannot be reached
+ * @throws `in_use` while another node has it, `unavailable` or `conflict` if the volume's target cannot be
+ * reached
  */
 export async function acquireAttachment(
   ctx: Ctx,
@@ -95,7 +96,8 @@ async function tryToAttach(
 
 /**
  * Returns why the caller has to wait for the live host that has the volume.
- * @throws `in_use` after `releasedBy`, unless that host is releasing the volume or an operation holds it: both end by themselves
+ * @throws `in_use` after `releasedBy`, unless that host is releasing the volume or an operation holds it:
+ * both end by themselves
  */
 async function waitForRelease(
   ctx: Ctx,
@@ -156,8 +158,8 @@ function heldError(
 }
 
 /**
- * Returns an error if the target listens on loopback of another host, but will soon be reachable: a host that has just started a
- * cluster moves its targets to an address that other hosts can reach.
+ * Returns an error if the target listens on loopback of another host, but will soon be reachable: a host that
+ * has just started a cluster moves its targets to an address that other hosts can reach.
  * @throws that error if a user must change the target's address
  */
 function findUnreachable({ records, liveness, node }: VolumeDeps, volume: VolumeRecord): AppError | null {
@@ -182,8 +184,8 @@ function rejectIfTargetUnavailable(deps: VolumeDeps, { id, name }: VolumeRecord)
 }
 
 /**
- * Attaches the device over iSCSI, or from a shared pool. If the node that stores the data is unavailable, or has reported a problem with the volume, the
- * error says so: the initiator's own message does not.
+ * Attaches the device over iSCSI, or from a shared pool. If the node that stores the data is unavailable, or
+ * has reported a problem with the volume, the error says so: the initiator's own message does not.
  */
 async function attachOverNetwork(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
@@ -254,11 +256,12 @@ const LOCK_MS = 5000;
 const LOCK_POLL_MS = 20;
 
 /**
- * Acquires the attachment on the host that stores the data. There, the lock on the backing file decides who may write
- * (direct-access.ts), so a mount works without etcd: the host records the attachment locally, and in etcd when that is
- * available again.
+ * Acquires the attachment on the host that stores the data. There, the lock on the backing file decides who
+ * may write (direct-access.ts), so a mount works without etcd: the host records the attachment locally, and
+ * in etcd when that is available again.
  *
- * `released`: this host was the last to use the volume, so its last CHAP account can be used again, and the target needs no change.
+ * `released`: this host was the last to use the volume, so its last CHAP account can be used again, and the
+ * target needs no change.
  * @throws as `acquireAttachment` does, unless etcd is unavailable and no other host can have the volume
  */
 export async function acquireDirectAttachment(
@@ -281,7 +284,10 @@ export async function acquireDirectAttachment(
   });
 }
 
-/** Returns false if the target's last client was another host: only etcd knows whether that host still uses the volume. */
+/**
+ * Returns false if the target's last client was another host: only etcd knows whether that host still uses
+ * the volume.
+ */
 async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<boolean> {
   const { node, records, targets } = deps;
   rejectIfDuplicateNode(deps, volume.name);
@@ -326,8 +332,9 @@ async function attachHere(
 }
 
 /**
- * Records the attachment in etcd if it is missing there, after a mount without etcd or a restore of etcd. Also replaces an
- * attachment of another host: that host cannot have written, because the device on this host holds the lock of the backing file.
+ * Records the attachment in etcd if it is missing there, after a mount without etcd or a restore of etcd.
+ * Also replaces an attachment of another host: that host cannot have written, because the device on this host
+ * holds the lock of the backing file.
  */
 export async function recordDirectAttachment(ctx: Ctx, deps: VolumeDeps, known: VolumeRecord): Promise<void> {
   const { id, name } = known;

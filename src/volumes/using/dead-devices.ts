@@ -1,9 +1,10 @@
 /**
- * Remembers devices that failed, or that the plugin had to remove, while containers used them. New containers get the volume on
- * a new device. The earlier containers keep the dead device and its I/O errors until they stop.
+ * Remembers devices that failed, or that the plugin had to remove, while containers used them. New containers
+ * get the volume on a new device. The earlier containers keep the dead device and its I/O errors until they
+ * stop.
  *
- * The plugin cannot see the mounts of containers, and loses its own when it is disabled. So it records the devices in a file, in a
- * directory that is empty after a boot.
+ * The plugin cannot see the mounts of containers, and loses its own when it is disabled. So it records the
+ * devices in a file, in a directory that is empty after a boot.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -113,8 +114,8 @@ export class DeadDevices {
   }
 
   /**
-   * Describes the dead device that a container still uses. If there is none, it forgets the volume's dead devices and returns null.
-   * The caller holds the volume's lock.
+   * Describes the dead device that a container still uses. If there is none, it forgets the volume's dead
+   * devices and returns null. The caller holds the volume's lock.
    */
   async problemOf({ id, name }: VolumeRecord): Promise<DataProblem | null> {
     const dead = await this.stillUsed(id);
@@ -143,7 +144,10 @@ export class DeadDevices {
     this.onDeath();
   }
 
-  /** Writes synchronously, because the directory is in memory. If that fails, only the next process misses these devices. */
+  /**
+   * Writes synchronously, because the directory is in memory. If that fails, only the next process misses
+   * these devices.
+   */
   #save(): void {
     const devices = { mounted: Object.fromEntries(this.#mounted), dead: Object.fromEntries(this.#dead) };
     attempt(() => {

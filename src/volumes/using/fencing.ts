@@ -1,4 +1,7 @@
-/** Takes the data away from a host that has lost its attachment: from another host, or from the containers of this one. */
+/**
+ * Takes the data away from a host that has lost its attachment: from another host, or from the containers of
+ * this one.
+ */
 import type { Ctx } from '../../context.js';
 import { LaterEpochError } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
@@ -12,7 +15,8 @@ import { recordsChangedError } from '../volume-errors.js';
 type FencingDeps = Pick<VolumeDeps, 'access' | 'node' | 'records'>;
 
 /**
- * Cuts all earlier users off from a volume in a shared pool. Asks shared state first, because this host may be an earlier user itself.
+ * Cuts all earlier users off from a volume in a shared pool. Asks shared state first, because this host may
+ * be an earlier user itself.
  * @throws `unavailable` if the attachment has changed, or if shared state or the pool does not answer
  */
 export async function fencePreviousUser(ctx: Ctx, deps: FencingDeps, wanted: WantedVolume): Promise<void> {
@@ -66,8 +70,9 @@ async function overtakeEpoch(
 }
 
 /**
- * Records the attachment of a working device in a shared pool again, after somebody has restored older records. A shared pool has no target that remembers the attachment.
- * Returns true if it has changed the records.
+ * Records the attachment of a working device in a shared pool again, after somebody has restored older
+ * records. A shared pool has no target that remembers the attachment. Returns true if it has changed the
+ * records.
  */
 export async function recordLaterDevice(
   ctx: Ctx,
@@ -85,7 +90,10 @@ export async function recordLaterDevice(
   return true;
 }
 
-/** Detaches the device of a volume that this host has lost to another one. Containers that have it mounted get I/O errors. */
+/**
+ * Detaches the device of a volume that this host has lost to another one. Containers that have it mounted get
+ * I/O errors.
+ */
 export async function detachByForce(
   ctx: Ctx,
   deps: Pick<VolumeDeps, 'access' | 'fileSystems' | 'paths'>,
@@ -97,8 +105,8 @@ export async function detachByForce(
 }
 
 /**
- * Shuts down the file system of a dead device. The files that this host has in its cache are outdated as soon as anybody writes
- * through another device.
+ * Shuts down the file system of a dead device. The files that this host has in its cache are outdated as soon
+ * as anybody writes through another device.
  */
 export async function endCachedReads(
   ctx: Ctx,

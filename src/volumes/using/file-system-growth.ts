@@ -15,7 +15,9 @@ import { queryPoolSpace } from '../space/pool-query.js';
 /** A mount needs no etcd, so it waits only this long for the record of a growth. */
 const RECORD_MS = 3000;
 
-/** Grows a mounted volume. If this host cannot do that with an ext4, records that it grows at its next mount. */
+/**
+ * Grows a mounted volume. If this host cannot do that with an ext4, records that it grows at its next mount.
+ */
 export async function growMounted(ctx: Ctx, deps: VolumeDeps, situation: ConvergeSituation): Promise<void> {
   const { access, balloons, records } = deps;
   const { volume } = situation.wanted;
@@ -64,8 +66,8 @@ async function tryToGrow(
 }
 
 /**
- * Grows an ext4 just before its mount, unless that is possible afterwards, which is faster and safer. If it cannot grow, the
- * volume works with its former size.
+ * Grows an ext4 just before its mount, unless that is possible afterwards, which is faster and safer. If it
+ * cannot grow, the volume works with its former size.
  * @throws `FailedGrowthError`: whatever has made resize2fs fail could also make an immediate repair fail
  */
 export async function growBeforeMount(
@@ -96,7 +98,10 @@ export async function growBeforeMount(
   }
 }
 
-/** Keeps later mounts from repeating a growth that would fail again. It has its own time limit, because the mount's deadline may have passed. */
+/**
+ * Keeps later mounts from repeating a growth that would fail again. It has its own time limit, because the
+ * mount's deadline may have passed.
+ */
 async function giveUpOfflineGrowth(
   { background, records }: VolumeDeps,
   volume: VolumeRecord,

@@ -1,10 +1,12 @@
 /**
  * Keeps the owner and permissions that the user gave as options `uid`, `gid` and `mode`.
  *
- * When Docker creates a container, it copies the image's directory into an empty volume, with its owner and permissions. So after
- * that copy they are set again. Whatever containers and `docker cp` change stays, once the volume has files.
+ * When Docker creates a container, it copies the image's directory into an empty volume, with its owner and
+ * permissions. So after that copy they are set again. Whatever containers and `docker cp` change stays, once
+ * the volume has files.
  *
- * Docker copies between a mount and an unmount of its own. It logs an event for each mount of a container, but none for this one.
+ * Docker copies between a mount and an unmount of its own. It logs an event for each mount of a container,
+ * but none for this one.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
@@ -25,7 +27,10 @@ interface Mount {
   readonly sinceMs: number;
 }
 
-/** Short, because a stopping engine waits for its unmounts, and does not answer. The volume may not answer either. */
+/**
+ * Short, because a stopping engine waits for its unmounts, and does not answer. The volume may not answer
+ * either.
+ */
 const RESTORE_MS = 3000;
 
 /** Remembers which mounts found the volume empty, and restores its owner when they end. */

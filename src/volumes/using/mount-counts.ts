@@ -1,10 +1,11 @@
 /**
- * Counts the mounts of each volume on this host, by the mount id that Docker sends. Docker can mount the same id twice at once
- * (`docker cp` into a running container), and then sends two unmounts.
+ * Counts the mounts of each volume on this host, by the mount id that Docker sends. Docker can mount the same
+ * id twice at once (`docker cp` into a running container), and then sends two unmounts.
  *
- * A killed engine sends no unmounts, and mounts the same ids again after its start. So after a restart of the plugin or of the engine, the ids of
- * the earlier mounts say nothing, but their number does until upkeep.ts has compared it with the engine's containers. Counts
- * from before a reboot would never return to zero, so the file is in a directory that is empty after a boot.
+ * A killed engine sends no unmounts, and mounts the same ids again after its start. So after a restart of the
+ * plugin or of the engine, the ids of the earlier mounts say nothing, but their number does until upkeep.ts
+ * has compared it with the engine's containers. Counts from before a reboot would never return to zero, so
+ * the file is in a directory that is empty after a boot.
  */
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -22,7 +23,10 @@ const shape = z.object({
 /** Mount id -> count. */
 type Mounts = ReadonlyMap<string, number>;
 
-/** Stands for the mounts that this process has not seen: those of an earlier process, and of containers without a count. */
+/**
+ * Stands for the mounts that this process has not seen: those of an earlier process, and of containers
+ * without a count.
+ */
 const UNSEEN = '';
 
 /** Where the counts are saved, and how to tell that the engine has restarted. */
@@ -34,7 +38,8 @@ interface CountsOptions {
 }
 
 /**
- * Loads the counts of the previous process. They are empty if the file is missing, damaged or from an earlier boot.
+ * Loads the counts of the previous process. They are empty if the file is missing, damaged or from an earlier
+ * boot.
  * @param readEngineRun identifies the current run of the engine (docker/engine-run.ts)
  */
 export async function loadMountCounts(
@@ -46,7 +51,10 @@ export async function loadMountCounts(
   return new MountCounts(await read(file, bootId, log), { file, bootId, log, readEngineRun });
 }
 
-/** The mounts of each volume on this host. Each change is saved before its call returns, except that of `adopt`. */
+/**
+ * The mounts of each volume on this host. Each change is saved before its call returns, except that of
+ * `adopt`.
+ */
 export class MountCounts {
   /** IDs of the volumes that Docker is about to mount (preparation.ts). They are never saved. */
   readonly expected = new Set<string>();
@@ -81,7 +89,8 @@ export class MountCounts {
 
   /**
    * Counts a mount.
-   * @throws `unavailable` if the count cannot be saved. Then the mount is not counted: the engine sends no unmount for it.
+   * @throws `unavailable` if the count cannot be saved. Then the mount is not counted: the engine sends no
+   * unmount for it.
    */
   async add(volumeId: string, mountId: string): Promise<void> {
     this.#origins.followEngine();
@@ -96,7 +105,10 @@ export class MountCounts {
     }
   }
 
-  /** Counts an unmount. An unknown mount id counts as one of the unseen mounts. Returns false if there is none. */
+  /**
+   * Counts an unmount. An unknown mount id counts as one of the unseen mounts. Returns false if there is
+   * none.
+   */
   async drop(volumeId: string, mountId: string): Promise<boolean> {
     const { file, log } = this.#options;
     const id = this.#mountsOf(volumeId).has(mountId) ? mountId : UNSEEN;
@@ -150,8 +162,9 @@ export class MountCounts {
 }
 
 /**
- * Where the newest of a volume's counted mounts comes from. The engine lists no container for a mount while it starts one, or copies
- * files. No such work survives a restart of the engine, so mounts of the origin `container` last only while their containers run.
+ * Where the newest of a volume's counted mounts comes from. The engine lists no container for a mount while
+ * it starts one, or copies files. No such work survives a restart of the engine, so mounts of the origin
+ * `container` last only while their containers run.
  */
 export type MountOrigin = 'this process' | 'earlier process' | 'container';
 

@@ -1,15 +1,16 @@
 /**
- * Decides the next steps of a host that uses a volume, or has used it: for its attachment, its device and its mount. A pure function,
- * which knows nothing about where the data is.
+ * Decides the next steps of a host that uses a volume, or has used it: for its attachment, its device and its
+ * mount. A pure function, which knows nothing about where the data is.
  *
  * INVARIANTS
  * - Order to mount: attachment, device, file system, mount. To unmount: the reverse.
  * - In a shared pool no target rejects the previous user, so a fence precedes each new device.
- * - If another node took an attachment over, this host removes its device at once, even while containers have it mounted: that
- *   node writes now, so the data seen here is stale. The file system is unmounted afterwards, when it can no longer write. The
- *   same happens after the host that stores the data lost power, because the attachment is then replaced.
- * - While the engine stops or starts, only the file system is unmounted. The device, its container and the attachment stay: the
- *   engine mounts again right after its start, before they could be recreated.
+ * - If another node took an attachment over, this host removes its device at once, even while containers have
+ *   it mounted: that node writes now, so the data seen here is stale. The file system is unmounted
+ *   afterwards, when it can no longer write. The same happens after the host that stores the data lost power,
+ *   because the attachment is then replaced.
+ * - While the engine stops or starts, only the file system is unmounted. The device, its container and the
+ *   attachment stay: the engine mounts again right after its start, before they could be recreated.
  * - An initiator with an older image is replaced only at the next attach.
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -60,7 +61,10 @@ export type UsingStep =
   | 'detachDevice'
   | 'releaseAttachment';
 
-/** Returns the next steps towards a mounted volume if it has holders on this host, and otherwise towards its release. */
+/**
+ * Returns the next steps towards a mounted volume if it has holders on this host, and otherwise towards its
+ * release.
+ */
 export function planUsing(wanted: WantedVolume, observed: ObservedUse): UsingStep[] {
   if (observed.device.superseded) return ['fenceDevice'];
   switch (wanted.volume.status) {

@@ -1,11 +1,15 @@
 /**
- * Mounts the volumes of a container in parallel. Docker asks for one after the other, and a volume of another host waits for two
- * containers: its target and its initiator. So the first mount also prepares the container's other volumes.
+ * Mounts the volumes of a container in parallel. Docker asks for one after the other, and a volume of another
+ * host waits for two containers: its target and its initiator. So the first mount also prepares the
+ * container's other volumes.
  *
  * INVARIANTS
- * - Docker does not say which container starts. So this prepares only the volumes that all stopped containers with the first volume have.
- * - Only free volumes are prepared: nothing is taken from another host, and nothing waits for one that is unavailable.
- * - What Docker does not ask for is released a moment after its last mount. Nothing is saved, so a restart releases it too.
+ * - Docker does not say which container starts. So this prepares only the volumes that all stopped containers
+ *   with the first volume have.
+ * - Only free volumes are prepared: nothing is taken from another host, and nothing waits for one that is
+ *   unavailable.
+ * - What Docker does not ask for is released a moment after its last mount. Nothing is saved, so a restart
+ *   releases it too.
  */
 import { withDeadline } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';

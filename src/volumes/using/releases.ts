@@ -1,8 +1,9 @@
 /**
  * Releases a volume after its last unmount, unless the next mount comes first.
  *
- * On a busy disk, a release and a new mount together take longer than Docker waits. The kernel cannot cancel an unmount, so the
- * release first waits for the disk with the file system still mounted: a mount that comes meanwhile needs no disk at all.
+ * On a busy disk, a release and a new mount together take longer than Docker waits. The kernel cannot cancel
+ * an unmount, so the release first waits for the disk with the file system still mounted: a mount that comes
+ * meanwhile needs no disk at all.
  */
 import { withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -25,7 +26,10 @@ export class Releases {
     this.#deps = deps;
   }
 
-  /** Call it when an unmount arrives, before it waits for the volume's lock. The signal aborts when the next mount arrives. */
+  /**
+   * Call it when an unmount arrives, before it waits for the volume's lock. The signal aborts when the next
+   * mount arrives.
+   */
   nextMount(name: string): AbortSignal {
     const interruption = this.#interruptions.get(name) ?? new AbortController();
     this.#interruptions.set(name, interruption);
@@ -40,14 +44,18 @@ export class Releases {
 
   /**
    * Flushes the volume, then unmounts and detaches it.
-   * The caller holds the volume's lock. Never throws: the timer releases what remains, also if the next mount fails.
+   * The caller holds the volume's lock. Never throws: the timer releases what remains, also if the next mount
+   * fails.
    */
   async release(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
     await this.#flush(volume, nextMount);
     await this.#deps.work.tryConverge(volume.name, RELEASE_MS, { until: nextMount });
   }
 
-  /** Does not wait for a host that is known to be unavailable: the next container must not get a file system that hangs. */
+  /**
+   * Does not wait for a host that is known to be unavailable: the next container must not get a file system
+   * that hangs.
+   */
   async #flush(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
     const { id, name } = volume;
     const { background, fileSystems, liveness, node, paths } = this.#deps;

@@ -19,7 +19,10 @@ export function serveMountCounts(ctx: Ctx, link: LinkRoutes, counts: Pick<MountC
   link.serveRequest(ctx, mountCountRoute, (_ctx, { input }) => Promise.resolve(counts.total(input)));
 }
 
-/** Returns true if the attachment's host has no mounts of the volume left, so it will release it. False if it does not answer. */
+/**
+ * Returns true if the attachment's host has no mounts of the volume left, so it will release it. False if it
+ * does not answer.
+ */
 export function isBeingReleased(
   ctx: Ctx,
   link: Pick<LinkCalls, 'request'>,

@@ -8,7 +8,10 @@ import type { Engine } from '../../docker/engine.js';
 
 /** HUP, USR1 and USR2 ask a program to reload, not to stop. */
 const RELOAD_SIGNALS = new Set(['1', '10', '12']);
-/** Twice Docker's default time for a stop. A container that runs for longer after a signal has probably ignored it. */
+/**
+ * Twice Docker's default time for a stop. A container that runs for longer after a signal has probably
+ * ignored it.
+ */
 const STOP_MS = 20_000;
 const INSPECT_MS = 2000;
 
@@ -30,7 +33,10 @@ export class StoppingContainers {
       this.#signaledAt.set(actorId, performance.now());
   }
 
-  /** True if a container with this volume is stopping. Asks the engine only while any container is. Never rejects. */
+  /**
+   * True if a container with this volume is stopping. Asks the engine only while any container is. Never
+   * rejects.
+   */
   async anyUses(ctx: Ctx, volume: string): Promise<boolean> {
     for (const [id, atMs] of this.#signaledAt)
       if (performance.now() - atMs > STOP_MS) this.#signaledAt.delete(id);

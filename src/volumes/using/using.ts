@@ -1,4 +1,7 @@
-/** The part of a convergence on a host that uses a volume: observes its device and its mount, and carries out plan.ts. */
+/**
+ * The part of a convergence on a host that uses a volume: observes its device and its mount, and carries out
+ * plan.ts.
+ */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Device, AccessKind } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
@@ -25,17 +28,21 @@ export interface UseFacts {
   readonly mount: MountObservation | null;
 }
 
-/** For the release of a direct attachment: at shutdown etcd has already stopped, and the engine waits for the unmount. */
+/**
+ * For the release of a direct attachment: at shutdown etcd has already stopped, and the engine waits for the
+ * unmount.
+ */
 const RELEASE_MS = 1500;
 /**
- * A stopping engine still answers, but it exits within this time, or within DRAIN_TIMEOUT plus EXIT_MS if that is longer. So if
- * a device has been unavailable for longer and the engine answers, the engine is not stopping.
+ * A stopping engine still answers, but it exits within this time, or within DRAIN_TIMEOUT plus EXIT_MS if
+ * that is longer. So if a device has been unavailable for longer and the engine answers, the engine is not
+ * stopping.
  */
 const ABANDONED_MS = 150_000;
 const EXIT_MS = 60_000;
 /**
- * Longest time between the stop signals that a stopping engine sends to two containers. So if a volume's container has stopped,
- * and the initiator gets no stop signal within this time, the engine is not stopping.
+ * Longest time between the stop signals that a stopping engine sends to two containers. So if a volume's
+ * container has stopped, and the initiator gets no stop signal within this time, the engine is not stopping.
  */
 const RECHECK_MS = 40;
 
@@ -47,7 +54,10 @@ export class Using {
   readonly #deps: VolumeDeps;
   /** Volume id -> how its device was attached at the last observation. */
   readonly #accessKinds = new Map<string, AccessKind>();
-  /** Volume id -> since when its device is unavailable, by the monotonic clock. The entry is removed when the device works, is gone, or is mounted. */
+  /**
+   * Volume id -> since when its device is unavailable, by the monotonic clock. The entry is removed when the
+   * device works, is gone, or is mounted.
+   */
   readonly #unavailableSince = new Map<string, number>();
 
   readonly steps: Readonly<Record<UsingStep, Executor>> = {
@@ -76,7 +86,9 @@ export class Using {
     this.deadDevices = new DeadDevices(devicesFile(paths), isDeviceInUse);
   }
 
-  /** Asks for the device and the mount. A new volume has neither, because only ready volumes can be attached. */
+  /**
+   * Asks for the device and the mount. A new volume has neither, because only ready volumes can be attached.
+   */
   async observe(ctx: Ctx, { id, importedImage, status }: VolumeRecord): Promise<UseFacts> {
     const { access, fileSystems, paths } = this.#deps;
     if (status === 'creating') return { device: ABSENT, mount: null };
@@ -105,7 +117,10 @@ export class Using {
     };
   }
 
-  /** A mounted file system grows in a container, so that needs the engine, and no call of the engine may wait for it. */
+  /**
+   * A mounted file system grows in a container, so that needs the engine, and no call of the engine may wait
+   * for it.
+   */
   async #mayGrow(ctx: Ctx, { volume, mounted }: WantedVolume, options: ConvergeOptions): Promise<boolean> {
     const { engine, records } = this.#deps;
     const isDue = mounted && mustGrowMounted(volume) && options.inBackground === true;
@@ -118,8 +133,8 @@ export class Using {
   }
 
   /**
-   * A file system that the kernel made read-only or shut down stays so while containers use it: another mount cannot repair it.
-   * Superseded devices are not rejected here, because the plan removes them.
+   * A file system that the kernel made read-only or shut down stays so while containers use it: another mount
+   * cannot repair it. Superseded devices are not rejected here, because the plan removes them.
    */
   rejectIfReadOnly({ wanted: { volume }, observed, options: { newMount } }: ConvergeSituation): void {
     if (observed.mount?.readOnly !== true || observed.device.superseded) return;
@@ -131,7 +146,10 @@ export class Using {
     );
   }
 
-  /** A direct device that was cut off keeps the lock of its file, so there is no new device while containers use it. */
+  /**
+   * A direct device that was cut off keeps the lock of its file, so there is no new device while containers
+   * use it.
+   */
   async rejectIfCutOff({ wanted: { volume }, observed, options }: ConvergeSituation): Promise<void> {
     if (observed.device.isCutOff !== true) return;
     if (this.#deps.counts.total(volume.id) <= (options.newMount === undefined ? 0 : 1)) return;
@@ -139,14 +157,18 @@ export class Using {
     if (problem !== null) throw new DeadDeviceError(problem.text, undefined);
   }
 
-  /** False while the engine seems to be starting or stopping. `detachNow`: the caller knows that the engine is not stopping. */
+  /**
+   * False while the engine seems to be starting or stopping. `detachNow`: the caller knows that the engine is
+   * not stopping.
+   */
   async #mayDetach(ctx: Ctx, wanted: WantedVolume, device: Device, detachNow?: boolean): Promise<boolean> {
     const { engine } = this.#deps;
     const { id } = wanted.volume;
     const isAbsent = device.state === 'absent';
     if (wanted.mounted || isAbsent) this.#unavailableSince.delete(id);
     if (wanted.mounted || (isAbsent && !wanted.isUsedHere)) return false;
-    // A direct device may be detached even while the engine stops: attaching it again needs neither the engine nor etcd.
+    // A direct device may be detached even while the engine stops: attaching it again needs neither the
+    // engine nor etcd.
     if (device.kind === 'direct' && !isAbsent) return true;
     if (isAbsent || detachNow === true) return engine.answers(ctx);
     return this.#isSettled(ctx, id, device);
@@ -166,7 +188,10 @@ export class Using {
     return performance.now() - since > graceMs && engine.answers(ctx);
   }
 
-  /** A stopping engine does not remove containers. If the initiator's container is missing, a user or a detach removed it. */
+  /**
+   * A stopping engine does not remove containers. If the initiator's container is missing, a user or a detach
+   * removed it.
+   */
   async #wasRemoved(ctx: Ctx, volumeId: string): Promise<boolean> {
     const { access, engine } = this.#deps;
     // `answers` comes first, because a starting engine does not answer `isInitiatorRemoved`.
@@ -240,7 +265,10 @@ export class Using {
     this.deadDevices.noteDetach(id);
   }
 
-  /** Containers that still have the device mounted get I/O errors until they stop. Their later unmounts do nothing. */
+  /**
+   * Containers that still have the device mounted get I/O errors until they stop. Their later unmounts do
+   * nothing.
+   */
   async #fence(ctx: Ctx, { wanted, device, options }: ConvergeSituation): Promise<void> {
     const { volume } = wanted;
     const why = wanted.isUsedHere
@@ -249,7 +277,8 @@ export class Using {
     ctx.log.warn({ volume: volume.name }, `removing the device from this host because ${why}`);
     if (device !== null) this.deadDevices.note(volume.id, device, `was removed because ${why}`);
     await this.#deps.counts.clear(volume.id, options.newMount);
-    // The device comes from `deadDevices`, because it is unknown here if an earlier attempt has already stopped its initiator.
+    // The device comes from `deadDevices`, because it is unknown here if an earlier attempt has already
+    // stopped its initiator.
     await detachByForce(ctx, this.#deps, volume.id, this.deadDevices.fileSystemOf(volume));
   }
 
@@ -272,7 +301,10 @@ export class Using {
   }
 }
 
-/** Chooses how this host reaches the data. An existing device keeps its kind, because containers may have it mounted. */
+/**
+ * Chooses how this host reaches the data. An existing device keeps its kind, because containers may have it
+ * mounted.
+ */
 export function chooseAccess(
   { node, accessMode }: VolumeDeps,
   volume: VolumeRecord,
@@ -307,8 +339,9 @@ function laterEpochOf(volume: VolumeRecord, { kind, state, epoch }: Device): { l
 }
 
 /**
- * A mount without its data directory is incomplete, and no container can use it. While the device is unknown, the mount counts
- * as current: the device may return. `readOnly` ignores a mount on a dead device, because the next device may be writable.
+ * A mount without its data directory is incomplete, and no container can use it. While the device is unknown,
+ * the mount counts as current: the device may return. `readOnly` ignores a mount on a dead device, because
+ * the next device may be writable.
  */
 function observedMount(mount: MountObservation, device: string | null): ObservedUse['mount'] {
   return {

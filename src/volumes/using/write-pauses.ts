@@ -1,6 +1,6 @@
 /**
- * A pause is a time in which nobody on this host writes to a volume, so that a snapshot can capture its data. If the volume is mounted,
- * its file system is frozen. Otherwise the pause only notices a mount.
+ * A pause is a time in which nobody on this host writes to a volume, so that a snapshot can capture its data.
+ * If the volume is mounted, its file system is frozen. Otherwise the pause only notices a mount.
  *
  * INVARIANTS
  * - `end` succeeds only if nobody on this host could write since `freeze`.
@@ -42,7 +42,10 @@ const GIVE_WAY_MS = 2000;
 /** The pauses of this host. A volume has one at most. */
 export class WritePauses {
   readonly #deps: WritePausesDeps;
-  /** By volume name. An interrupted pause stays until the next one or its `cancel`, so that its owner learns the reason. */
+  /**
+   * By volume name. An interrupted pause stays until the next one or its `cancel`, so that its owner learns
+   * the reason.
+   */
   readonly #pauses = new Map<string, Pause>();
 
   constructor(deps: WritePausesDeps) {
@@ -50,7 +53,8 @@ export class WritePauses {
   }
 
   /**
-   * Begins a pause, in place of an earlier one. The caller holds the volume's lock. Writers go on until `freeze`.
+   * Begins a pause, in place of an earlier one. The caller holds the volume's lock. Writers go on until
+   * `freeze`.
    * @returns true if the volume is mounted
    * @throws `unavailable` if something writes that cannot be frozen; `conflict` if the file system has failed
    */
@@ -77,7 +81,8 @@ export class WritePauses {
   }
 
   /**
-   * Extends the pause, unless a container is stopping: Docker cannot end a process that waits for a frozen file system.
+   * Extends the pause, unless a container is stopping: Docker cannot end a process that waits for a frozen
+   * file system.
    * @throws InterruptedError
    */
   async renew(ctx: Ctx, key: PauseKey): Promise<void> {
@@ -112,7 +117,10 @@ export class WritePauses {
     return this.#pauses.get(volume)?.closed.aborted === false;
   }
 
-  /** Resolves when the volume has no pause. Call it with the volume's lock, before anything that mounts, unmounts or writes. */
+  /**
+   * Resolves when the volume has no pause. Call it with the volume's lock, before anything that mounts,
+   * unmounts or writes.
+   */
   async giveWay(volume: string): Promise<void> {
     const pause = this.#pauses.get(volume);
     if (!pause) return;

@@ -9,7 +9,8 @@ interface Deps extends Pick<VolumeDeps, 'engine' | 'records'> {
 }
 
 /**
- * Returns the containers that were started before the device of their volume died. Later ones have the volume's new device.
+ * Returns the containers that were started before the device of their volume died. Later ones have the
+ * volume's new device.
  * @throws `unavailable` if the engine does not answer
  */
 export async function findDeadDeviceUsers(

@@ -14,7 +14,10 @@ import type { FailedStart } from './verdicts.js';
 
 /** A mount that this process has failed. Docker does not say for which container it was. */
 export interface FailedMount {
-  /** The error that Docker has received. Docker keeps it in the container's error, which is the only link between the two. */
+  /**
+   * The error that Docker has received. Docker keeps it in the container's error, which is the only link
+   * between the two.
+   */
   readonly message: string;
   /** Milliseconds since 1970. */
   readonly atMs: number;
@@ -42,9 +45,14 @@ const shape = z.record(
   }),
 );
 
-/** How many mounts and events are kept. They are needed only until the next inspection of the containers, seconds later. */
+/**
+ * How many mounts and events are kept. They are needed only until the next inspection of the containers,
+ * seconds later.
+ */
 const MAX_RECENT = 200;
-/** After a failed mount, the engine unmounts the container's other volumes before it reports the last unmount. */
+/**
+ * After a failed mount, the engine unmounts the container's other volumes before it reports the last unmount.
+ */
 const CLEANUP_MS = 60_000;
 
 /** Collects failed mounts and Docker's events, and derives from them one note for each container. */
@@ -83,17 +91,25 @@ export class FailedStarts {
     this.#stops.set(id, atMs);
   }
 
-  /** Remembers an event `unmount`, which follows each failed start. Only this event distinguishes two failures with the same error. */
+  /**
+   * Remembers an event `unmount`, which follows each failed start. Only this event distinguishes two failures
+   * with the same error.
+   */
   noteUnmount(id: string, atMs: number): void {
     this.#unmounts.set(id, atMs);
   }
 
-  /** Remembers that the plugin has tried a start. Only a start by the user or the engine shows that the container is still wanted with the volumes as they are now. */
+  /**
+   * Remembers that the plugin has tried a start. Only a start by the user or the engine shows that the
+   * container is still wanted with the volumes as they are now.
+   */
   noteOwnStart(id: string): void {
     this.#ownStarts.set(id, Date.now());
   }
 
-  /** Reads the file at the first call. Without it, the verdicts follow from the engine and the records alone. */
+  /**
+   * Reads the file at the first call. Without it, the verdicts follow from the engine and the records alone.
+   */
   async load({ log }: Ctx): Promise<void> {
     if (this.#saved !== null) return;
     const stored = await readJsonFile(this.#file, shape, `${this.#file} is damaged`).catch((err: unknown) => {
@@ -120,7 +136,10 @@ export class FailedStarts {
     this.#notes.set(id, isStopped ? { ...note, end: 'stopped' } : note);
   }
 
-  /** Returns the mount before the container's last unmount, or undefined if the container has not tried to start since the last call. */
+  /**
+   * Returns the mount before the container's last unmount, or undefined if the container has not tried to
+   * start since the last call.
+   */
   #takeOwnMount(id: string, mounts: readonly FailedMount[]): FailedMount | undefined {
     const unmountedAtMs = this.#unmounts.get(id) ?? -Infinity;
     this.#unmounts.delete(id);
@@ -130,7 +149,8 @@ export class FailedStarts {
   #renewed(container: ContainerState, mount: FailedMount): FailedStart {
     const { id, error, volumes } = container;
     const known = this.#notes.get(id) ?? emptyNote(container);
-    // Another host has the volume, so the uses that are known now must not let a later failure count as waiting.
+    // Another host has the volume, so the uses that are known now must not let a later failure count as
+    // waiting.
     if (mount.isRefused) return { ...known, error, end: 'refused', uses: {} };
     const [uses, volumeIds] = [{ ...known.uses }, { ...known.volumeIds }];
     const isOwn = (this.#ownStarts.get(id) ?? 0) > mount.atMs;
@@ -142,14 +162,20 @@ export class FailedStarts {
     return { ...known, error, end: null, uses, volumeIds };
   }
 
-  /** Notes the failure even if nothing else is known about it. `awaited`: the volumes that the container waits for. */
+  /**
+   * Notes the failure even if nothing else is known about it. `awaited`: the volumes that the container waits
+   * for.
+   */
   noteWaiting(container: ContainerState, awaited: readonly VolumeRecord[]): void {
     const known = this.#notes.get(container.id) ?? emptyNote(container);
     const ids = Object.fromEntries(awaited.map(({ name, id }) => [name, id]));
     this.#notes.set(container.id, { ...known, volumeIds: { ...ids, ...known.volumeIds } });
   }
 
-  /** Forgets all other containers, and saves the notes if they have changed. Never throws: the next call retries. */
+  /**
+   * Forgets all other containers, and saves the notes if they have changed. Never throws: the next call
+   * retries.
+   */
   async keepOnly({ log }: Ctx, ids: ReadonlySet<string>): Promise<void> {
     this.#notes = new Map([...this.#notes].filter(([id]) => ids.has(id)));
     const text = JSON.stringify(Object.fromEntries(this.#notes));

@@ -9,7 +9,10 @@ const INSPECT_MS = 3000;
 const AT_ONCE = 8;
 
 export interface InspectionResult {
-  /** The containers by ID, and by each name with which another one refers to them. Containers that do not answer count as starting. */
+  /**
+   * The containers by ID, and by each name with which another one refers to them. Containers that do not
+   * answer count as starting.
+   */
   readonly containers: ReadonlyMap<string, ContainerState>;
   /** The containers that do not run, as far as they were inspected. */
   readonly stopped: readonly ContainerState[];
@@ -18,7 +21,10 @@ export interface InspectionResult {
 /** What the caller wants to know. */
 export interface InspectionFilter {
   readonly hasOwnVolume: (container: StoppedContainer) => boolean;
-  /** IDs of the containers with a note. Their volumes may be gone, and the containers that they wait for may run by now. */
+  /**
+   * IDs of the containers with a note. Their volumes may be gone, and the containers that they wait for may
+   * run by now.
+   */
   readonly noted: ReadonlySet<string>;
   /** IDs of the containers that the plugin is starting. */
   readonly starting: ReadonlySet<string>;

@@ -1,10 +1,11 @@
 /**
  * Decides which containers wait, and for what. These functions only read their arguments.
  *
- * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a volume, or because a
- * container that it needs waits. It is held back instead, for good, if another host has attached one of its volumes since: its
- * service may have moved there, and this container would take the volume from it. The same holds if a volume was removed: a new one of
- * that name is empty, or somebody is restoring a backup into it.
+ * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a
+ * volume, or because a container that it needs waits. It is held back instead, for good, if another host has
+ * attached one of its volumes since: its service may have moved there, and this container would take the
+ * volume from it. The same holds if a volume was removed: a new one of that name is empty, or somebody is
+ * restoring a backup into it.
  */
 import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -14,14 +15,23 @@ import { lastUseElsewhere, storingNode } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
-  /** This time and the error are those of the `ContainerState`. Together they distinguish this failure from a later one. */
+  /**
+   * This time and the error are those of the `ContainerState`. Together they distinguish this failure from a
+   * later one.
+   */
   readonly startedAtMs: number;
   readonly error: string;
-  /** Why the container does not wait: `refused` if another host had the volume, `stopped` if the user has stopped it since. */
+  /**
+   * Why the container does not wait: `refused` if another host had the volume, `stopped` if the user has
+   * stopped it since.
+   */
   readonly end: 'refused' | 'stopped' | null;
   /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
   readonly uses: Readonly<Record<string, number>>;
-  /** Volume name -> ID of the volume that the container waits for, where that is known. Null: there was no such volume. */
+  /**
+   * Volume name -> ID of the volume that the container waits for, where that is known. Null: there was no
+   * such volume.
+   */
   readonly volumeIds: Readonly<Record<string, string | null>>;
 }
 
@@ -38,19 +48,31 @@ export interface Evidence {
   readonly failedStarts: ReadonlyMap<string, FailedStart>;
 }
 
-/** What the plugin does with a container. It is `ready` if it has waited, and nothing is known to be missing any more. */
+/**
+ * What the plugin does with a container. It is `ready` if it has waited, and nothing is known to be missing
+ * any more.
+ */
 export interface ContainerVerdict {
   readonly kind: 'ready' | 'waiting' | 'held back';
-  /** What it waits for, or why it is held back. Stays the same while that lasts, because changes are written to shared state. */
+  /**
+   * What it waits for, or why it is held back. Stays the same while that lasts, because changes are written
+   * to shared state.
+   */
   readonly cause: string;
 }
 
-/** Decides about one container. Returns null if it runs, or if its state has nothing to do with the plugin's volumes. */
+/**
+ * Decides about one container. Returns null if it runs, or if its state has nothing to do with the plugin's
+ * volumes.
+ */
 export function containerVerdictOf(container: ContainerState, evidence: Evidence): ContainerVerdict | null {
   return judge(container, evidence, []);
 }
 
-/** Returns the names of the container's volumes that belong to this plugin or did so. While the records are incomplete, that may be all. */
+/**
+ * Returns the names of the container's volumes that belong to this plugin or did so. While the records are
+ * incomplete, that may be all.
+ */
 export function pluginVolumeNames(
   { id, volumes: names }: StoppedContainer,
   { records, volumes, failedStarts }: Evidence,
@@ -59,7 +81,10 @@ export function pluginVolumeNames(
   return names.filter((name) => volumes.has(name) || Object.hasOwn(noted, name) || !records.complete);
 }
 
-/** @param dependants IDs of the containers that have led to this one. They end the recursion if containers need each other */
+/**
+ * @param dependants IDs of the containers that have led to this one. They end the recursion if containers
+ * need each other
+ */
 function judge(
   container: ContainerState,
   evidence: Evidence,
@@ -94,7 +119,8 @@ function isDown(
   { failedStarts }: Evidence,
 ): boolean {
   const note = failedStarts.get(id);
-  // A start is canceled if the plugin stops during it, which must not end a wait. Without a note, a user has canceled the start.
+  // A start is canceled if the plugin stops during it, which must not end a wait. Without a note, a user has
+  // canceled the start.
   const hasFailed = failure === 'canceled' ? note !== undefined : failure !== null;
   return state === 'stopped' && hasFailed && hasRestartPolicy && note?.end !== 'stopped';
 }
@@ -151,8 +177,8 @@ function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence
 }
 
 /**
- * Returns true if the volume is a new one with the name of the container's former volume. Without a note, the times decide. The time
- * of the creation can be from the clock of another host, so it alone is no proof.
+ * Returns true if the volume is a new one with the name of the container's former volume. Without a note, the
+ * times decide. The time of the creation can be from the clock of another host, so it alone is no proof.
  */
 function isReplacement(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
   const noted = evidence.failedStarts.get(container.id)?.volumeIds ?? {};
@@ -168,8 +194,8 @@ function otherUseOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence):
 }
 
 /**
- * Returns true if another host has used the volume since the failed start. If the plugin has not seen that start, it takes the last
- * one that succeeded: the engine does not say when a start failed.
+ * Returns true if another host has used the volume since the failed start. If the plugin has not seen that
+ * start, it takes the last one that succeeded: the engine does not say when a start failed.
  */
 function wasUsedElsewhere(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
   const { node, records, failedStarts } = evidence;
@@ -179,7 +205,10 @@ function wasUsedElsewhere(volume: VolumeRecord, container: ContainerState, evide
   return !isOnlyUserSinceStart(volume, container, evidence);
 }
 
-/** True if only this host has attached the volume since the container last began to run. Both times are from this host's clock. */
+/**
+ * True if only this host has attached the volume since the container last began to run. Both times are from
+ * this host's clock.
+ */
 function isOnlyUserSinceStart(
   { lastUse }: VolumeRecord,
   { startedAtMs }: ContainerState,

@@ -1,10 +1,13 @@
 /**
- * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start that has failed.
+ * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start
+ * that has failed.
  *
  * INVARIANTS
- * - The engine and the records determine which containers wait. Events and failed mounts only say when to poll.
- * - A container starts only after a fresh inspection, and after its volumes' records were read from shared state. Without shared
- *   state it starts only if the lock of the backing file or the target would reject an outdated attachment.
+ * - The engine and the records determine which containers wait. Events and failed mounts only say when to
+ *   poll.
+ * - A container starts only after a fresh inspection, and after its volumes' records were read from shared
+ *   state. Without shared state it starts only if the lock of the backing file or the target would reject an
+ *   outdated attachment.
  * - No start waits for another one.
  */
 import path from 'node:path';
@@ -32,7 +35,10 @@ interface Deps extends Pick<
   readonly work: VolumeWork;
 }
 
-/** A start that fails causes no event of its container. So the plugin polls this often while containers wait, and for WATCH_MS after a hint. */
+/**
+ * A start that fails causes no event of its container. So the plugin polls this often while containers wait,
+ * and for WATCH_MS after a hint.
+ */
 const POLL_MS = 15_000;
 /** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
 const WATCH_MS = 60_000;
@@ -77,7 +83,10 @@ export class WaitingContainers {
     };
   }
 
-  /** Returns the containers of this host that wait, are held back, or have a dead device. It answers from memory. */
+  /**
+   * Returns the containers of this host that wait, are held back, or have a dead device. It answers from
+   * memory.
+   */
   problems(): ContainerProblem[] {
     const all = [...this.#deadDeviceUsers, ...this.#problems.values()];
     const isHeldBack = ({ kind }: ContainerProblem) => Number(kind === 'held back');
@@ -89,7 +98,8 @@ export class WaitingContainers {
     const { node, records } = this.#deps;
     const volumes = new Map<string, SeenVolume | null>();
     if (failure.code === 'not_found' && records.complete) volumes.set(name, null);
-    // A starting engine starts what ran before the host went down. That says nothing about where the service belongs now.
+    // A starting engine starts what ran before the host went down. That says nothing about where the service
+    // belongs now.
     for (const volume of this.#hasEngineStarted ? records.volumes() : []) {
       if (!records.isAttachedElsewhere(volume.id, node))
         volumes.set(volume.name, { id: volume.id, use: lastUseElsewhere(volume, node) });
@@ -126,8 +136,8 @@ export class WaitingContainers {
   }
 
   /**
-   * Starts the containers that are ready. A timer calls this often, also while an earlier call still waits for its starts. It does
-   * nothing while no container waits and nothing happens.
+   * Starts the containers that are ready. A timer calls this often, also while an earlier call still waits
+   * for its starts. It does nothing while no container waits and nothing happens.
    */
   async check(ctx: Ctx): Promise<void> {
     if (this.#isPolling || this.#deps.isBeingTakenDown()) return;
@@ -176,7 +186,10 @@ export class WaitingContainers {
     return this.#expectsChange() || performance.now() < this.#watchUntilMs ? POLL_MS : SLOW_POLL_MS;
   }
 
-  /** Returns true if a container waits or has a dead device. One that is held back can stay so for months, and must not keep the host busy. */
+  /**
+   * Returns true if a container waits or has a dead device. One that is held back can stay so for months, and
+   * must not keep the host busy.
+   */
   #expectsChange(): boolean {
     return this.problems().some(({ kind }) => kind !== 'held back');
   }
@@ -188,14 +201,18 @@ export class WaitingContainers {
     const kept = new Set<string>();
     for (const container of stopped) {
       const waits = this.#noteVerdict(container, evidence);
-      // These keep their notes even without a verdict: the container may get a restart policy, or the records may be incomplete.
+      // These keep their notes even without a verdict: the container may get a restart policy, or the records
+      // may be incomplete.
       const mayWaitLater = container.failure === 'mount' || container.failure === 'canceled';
       if (waits || mayWaitLater || container.state === 'starting') kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
   }
 
-  /** Returns true if the container waits. A container that is held back needs a note too. Otherwise another container's failure could count as its own. */
+  /**
+   * Returns true if the container waits. A container that is held back needs a note too. Otherwise another
+   * container's failure could count as its own.
+   */
   #noteVerdict(container: ContainerState, evidence: Evidence): boolean {
     const verdict = containerVerdictOf(container, evidence);
     if (!verdict) return false;
@@ -212,7 +229,9 @@ export class WaitingContainers {
     return { node, records, liveness, volumes, containers, failedStarts: this.#failedStarts.notes };
   }
 
-  /** Applies the current records to the last inspection. Returns the IDs of the containers whose start is due. */
+  /**
+   * Applies the current records to the last inspection. Returns the IDs of the containers whose start is due.
+   */
   #judge(): string[] {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     if (failed.length + this.#problems.size === 0) return [];

@@ -1,6 +1,7 @@
 /**
- * The ARM64 build on an ARM64 kernel, in an emulator. The machine is first like a Raspberry Pi 5 with its own system: pages of 16 KiB,
- * and no cgroup for memory. Then the same disk boots with pages of 4 KiB, as most servers have them.
+ * The ARM64 build on an ARM64 kernel, in an emulator. The machine is first like a Raspberry Pi 5 with its own
+ * system: pages of 16 KiB, and no cgroup for memory. Then the same disk boots with pages of 4 KiB, as most
+ * servers have them.
  */
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
@@ -78,7 +79,8 @@ describe('with pages of 16 KiB, and no cgroup for memory', { timeout: 2 * EMULAT
     expect(await runOn('direct', READ)).toBe(checksums.get('direct'));
   });
 
-  // restic runs under a filter for system calls, whose numbers depend on the processor (plugin/roles/confine.c).
+  // restic runs under a filter for system calls, whose numbers depend on the processor
+  // (plugin/roles/confine.c).
   test('a backup can be restored', async () => {
     await machine.run(`
       mkdir /backups

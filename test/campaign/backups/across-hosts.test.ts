@@ -1,4 +1,6 @@
-/** Backups of a volume that one host stores and another one uses, also if one of them or their network fails. */
+/**
+ * Backups of a volume that one host stores and another one uses, also if one of them or their network fails.
+ */
 import { join } from 'node:path';
 import { afterEach, beforeAll, expect, test } from 'vitest';
 import {

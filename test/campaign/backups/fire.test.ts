@@ -1,4 +1,7 @@
-/** All hosts burn under a running PostgreSQL project. The commands of docs/restore.md alone bring it back on a new host. */
+/**
+ * All hosts burn under a running PostgreSQL project. The commands of docs/restore.md alone bring it back on a
+ * new host.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../../soak/image.js';
 import { addRepository, plainRestic, startS3Server } from '../../support/backup-servers.js';

@@ -86,7 +86,8 @@ test.skipIf(whyNoConda !== null)(
     await server.start('--append-only');
     await addRepository(host, 'vault', server);
     await createVolume(host, 'rotten', { fs: 'ext4', size: '300M' });
-    // A file with more than four extents lists them in a block of its own. Without that block, each read fails.
+    // A file with more than four extents lists them in a block of its own. Without that block, each read
+    // fails.
     const scatter =
       'for at in 0 2 4 6 8 10; do dd if=/dev/urandom of=/data/file bs=4k count=1 seek=$at; done';
     await runOn(host, 'rotten', scatter);
@@ -100,7 +101,8 @@ test.skipIf(whyNoConda !== null)(
     const { error, state } = await lastOperationEnded(host);
     expect(state).toBe('failed');
     expect(error).toEqual(expect.stringContaining('cannot read "/file": input/output error'));
-    // Each of the two runs has left a backup. The killed one has left no mark: only its number of files shows that it is incomplete.
+    // Each of the two runs has left a backup. The killed one has left no mark: only its number of files shows
+    // that it is incomplete.
     expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('3');
     expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');
     await openebsOk(host, 'backup repo rm vault');

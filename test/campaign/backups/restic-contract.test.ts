@@ -1,4 +1,7 @@
-/** The restic of the image passes the suite of the fake. It needs no engine, but each command derives a key for half a second. */
+/**
+ * The restic of the image passes the suite of the fake. It needs no engine, but each command derives a key
+ * for half a second.
+ */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';

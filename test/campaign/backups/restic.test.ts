@@ -1,6 +1,7 @@
 /**
- * Real restic in real job containers, against a directory and real servers. The plugin adds the repositories and lists them. This
- * process runs the other jobs on the same engine, so that it can choose their input and their faults.
+ * Real restic in real job containers, against a directory and real servers. The plugin adds the repositories
+ * and lists them. This process runs the other jobs on the same engine, so that it can choose their input and
+ * their faults.
  */
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';

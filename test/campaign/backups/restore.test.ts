@@ -1,4 +1,7 @@
-/** `backup restore` with real restic and real volumes: what comes back, and what crashes and hostile files cannot do. */
+/**
+ * `backup restore` with real restic and real volumes: what comes back, and what crashes and hostile files
+ * cannot do.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
 import { cliFolder, openebs, openebsOk, withCli } from '../../support/cli.js';

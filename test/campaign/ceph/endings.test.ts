@@ -1,4 +1,6 @@
-/** Ceph volumes when space, hosts, pools or the whole cluster come to an end. The cases build on each other. */
+/**
+ * Ceph volumes when space, hosts, pools or the whole cluster come to an end. The cases build on each other.
+ */
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { addLocalRepository, backUp } from '../../support/backups.js';
 import { installCephClient } from '../../support/ceph-client.js';

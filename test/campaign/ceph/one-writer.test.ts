@@ -1,4 +1,7 @@
-/** An RBD image has one writer, whatever a host believes, and a Ceph that does not answer delays only its own volumes. */
+/**
+ * An RBD image has one writer, whatever a host believes, and a Ceph that does not answer delays only its own
+ * volumes.
+ */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { installCephClient } from '../../support/ceph-client.js';
 import { addCephPool, type LabCeph, startCeph } from '../../support/ceph.js';
@@ -103,7 +106,10 @@ async function suspendDuringWrite(): Promise<void> {
   await untilAlive(two, 1);
 }
 
-/** QEMU continues alone until it has ended, so that only Ceph can stop the write, and not the plugin. Returns the exit code of the write. */
+/**
+ * QEMU continues alone until it has ended, so that only Ceph can stop the write, and not the plugin. Returns
+ * the exit code of the write.
+ */
 async function wakeUp(): Promise<string> {
   await ceph.mend(one);
   signalQemu('SIGCONT');

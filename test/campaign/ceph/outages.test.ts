@@ -1,4 +1,7 @@
-/** A mounted volume while Ceph is full, is away when Docker stops, or gets other monitors. The cases build on each other. */
+/**
+ * A mounted volume while Ceph is full, is away when Docker stops, or gets other monitors. The cases build on
+ * each other.
+ */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { installCephClient } from '../../support/ceph-client.js';
 import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';

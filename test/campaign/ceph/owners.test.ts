@@ -1,4 +1,7 @@
-/** Who may delete in a Ceph pool: not a full Ceph, not a host that leaves, not a former cluster. The cases build on each other. */
+/**
+ * Who may delete in a Ceph pool: not a full Ceph, not a host that leaves, not a former cluster. The cases
+ * build on each other.
+ */
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';

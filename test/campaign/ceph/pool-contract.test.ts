@@ -187,7 +187,8 @@ describe('only in Ceph', () => {
     await expect(pool.grow(ctx, one, 16 * MIB)).rejects.toThrow('has lost its connection to Ceph');
     await expect(pool.snapshots.delete(ctx, one, 'a')).rejects.toThrow('has lost its connection to Ceph');
     await expect(pool.snapshots.estimate(ctx, one)).rejects.toThrow('has lost its connection to Ceph');
-    // This one does not look at the lock. `rbd` tries to break it, and fails only because of the long time for the blocklist.
+    // This one does not look at the lock. `rbd` tries to break it, and fails only because of the long time
+    // for the blocklist.
     await expect(pool.snapshots.capture(ctx, one, 'b', ignore)).rejects.toMatchObject({ code: 'in_use' });
     expect(await host.server.ceph('osd', 'blocklist', 'ls')).toBe('');
     host.attached.clear();

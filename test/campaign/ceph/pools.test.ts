@@ -65,7 +65,10 @@ function create(host: LabHost, request: PoolRequest = {}): Promise<Result> {
   return openebs(host, `pool create ${name} --ceph-conf ${conf} --keyring ${keyring} ${words}`);
 }
 
-/** Runs the command without options for files. Lab hosts share /etc and /var with this machine, so it gets its own view of one. */
+/**
+ * Runs the command without options for files. Lab hosts share /etc and /var with this machine, so it gets its
+ * own view of one.
+ */
 function createWith(host: LabHost, top: string, files: Record<string, string>): Promise<Result> {
   for (const [file, text] of Object.entries(files)) put(host, `own/${top}/${file}`, text);
   const mount = `mount -t tmpfs own /mnt; cp -r /run/own/${top}/. /mnt; mount -t overlay -o lowerdir=/mnt:/${top} own /${top}`;

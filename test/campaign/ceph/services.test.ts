@@ -1,4 +1,7 @@
-/** The commands for volumes work the same in a Ceph pool, from any host, and without the host that has used the volume last. */
+/**
+ * The commands for volumes work the same in a Ceph pool, from any host, and without the host that has used
+ * the volume last.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import {
   addLocalRepository,

@@ -1,4 +1,7 @@
-/** Clients of the Docker API of the cluster: large transfers, Compose, builds and terminals, with containers on another host. */
+/**
+ * Clients of the Docker API of the cluster: large transfers, Compose, builds and terminals, with containers
+ * on another host.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

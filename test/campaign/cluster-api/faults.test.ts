@@ -1,6 +1,6 @@
 /**
- * The Docker API of the cluster while a host is cut off, loses its power, or restarts its engine or plugin. Clients run on host one, and
- * the faults are on host two.
+ * The Docker API of the cluster while a host is cut off, loses its power, or restarts its engine or plugin.
+ * Clients run on host one, and the faults are on host two.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +13,10 @@ import { closeAll } from '../../support/forming.js';
 import type { LabHost, LabProcess } from '../../support/lab.js';
 
 const SYSLOG_PORT = 5514;
-/** For `run --rm` of a container that ends at once: the engine can fail to remove it while its log is opened (docs/docker-api.md). */
+/**
+ * For `run --rm` of a container that ends at once: the engine can fail to remove it while its log is opened
+ * (docs/docker-api.md).
+ */
 const NO_SYSLOG = 'openebs.syslog=off';
 const names = ['one', 'two', 'three'];
 let hosts: LabHost[];
@@ -85,8 +88,9 @@ interface Fault {
 }
 
 /**
- * `powerOff` cuts the network first, and can then take many seconds. A plugin that runs meanwhile counts its lines for syslog as
- * sent, as in a failure of the network. So it stops here, when one second of lines is still in the kernel.
+ * `powerOff` cuts the network first, and can then take many seconds. A plugin that runs meanwhile counts its
+ * lines for syslog as sent, as in a failure of the network. So it stops here, when one second of lines is
+ * still in the kernel.
  */
 async function losePower(): Promise<void> {
   const plugin = await two.pluginPid();

@@ -1,4 +1,6 @@
-/** Clients that the lab hosts do not have: Compose 2 and 5, the command of Docker 29, and testcontainers-node. */
+/**
+ * Clients that the lab hosts do not have: Compose 2 and 5, the command of Docker 29, and testcontainers-node.
+ */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * The cluster's socket does what one engine would, with the whole plugin: for updaters, Compose files, images, lists and contexts.
- * Clients run on host one. Each host has its own /var/lib, so the directories of the tests are there.
+ * The cluster's socket does what one engine would, with the whole plugin: for updaters, Compose files,
+ * images, lists and contexts. Clients run on host one. Each host has its own /var/lib, so the directories of
+ * the tests are there.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { withCli } from '../../support/cli.js';
@@ -57,7 +58,10 @@ it('each host has a context for itself, and gets one for a host that joins', asy
 });
 
 describe('an updater', () => {
-  /** Creates a container again from its own inspection. Watchtower removes it first, Portainer renames it, and others create first. */
+  /**
+   * Creates a container again from its own inspection. Watchtower removes it first, Portainer renames it, and
+   * others create first.
+   */
   const update = (name: string, order: 'create' | 'remove' | 'rename') => {
     const program = `
 import docker

@@ -1,4 +1,7 @@
-/** Connections through the Docker API of the cluster that carry nothing for minutes. Proxies often close them after 2, 4, 5 or 10. */
+/**
+ * Connections through the Docker API of the cluster that carry nothing for minutes. Proxies often close them
+ * after 2, 4, 5 or 10.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

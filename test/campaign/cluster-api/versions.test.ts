@@ -1,6 +1,6 @@
 /**
- * Two engines that have no version of the API in common: 20.10 speaks at most 1.41, and the first releases of 29 at least 1.44. The newer one
- * stores images in containerd.
+ * Two engines that have no version of the API in common: 20.10 speaks at most 1.41, and the first releases of
+ * 29 at least 1.44. The newer one stores images in containerd.
  */
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { execFileSync } from 'node:child_process';

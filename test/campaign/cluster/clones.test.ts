@@ -57,8 +57,8 @@ test('a cloned host rejects volumes and mounts until it gets a node ID of its ow
   await waitFor('the clone has a node with its new ID', async () =>
     (await recordsOf(original)).some(({ key }) => key === '/openebs/nodes/second'),
   );
-  // The clone may have moved a target to its own address before it noticed the duplicate. The original corrects this when it
-  // restarts.
+  // The clone may have moved a target to its own address before it noticed the duplicate. The original
+  // corrects this when it restarts.
   await disablePlugin(original);
   await original.ok('plugin', 'enable', 'openebs');
   await waitFor(

@@ -1,4 +1,7 @@
-/** A copy of a host with all of the plugin's data, such as a clone of a virtual machine, while the original uses a volume. */
+/**
+ * A copy of a host with all of the plugin's data, such as a clone of a virtual machine, while the original
+ * uses a volume.
+ */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';

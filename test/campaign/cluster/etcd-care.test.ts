@@ -26,8 +26,8 @@ beforeAll(async () => {
 afterAll(() => closeAll(hosts));
 
 /**
- * Raises the alarm that etcd raises when its space quota is used up. The database is not really full, so the alarm can be
- * cleared.
+ * Raises the alarm that etcd raises when its space quota is used up. The database is not really full, so the
+ * alarm can be cleared.
  */
 async function armNoSpace(host: LabHost): Promise<void> {
   const status = JSON.parse(await askEtcd(host, 'maintenance/status', {})) as {
@@ -91,8 +91,8 @@ test('etcd accepts writes again even if the manager is powered off while the spa
   const others = hosts.filter((host) => host !== gone);
   const [first] = others as [LabHost];
   const before = steps(others);
-  // Suspend the manager's plugin, so that it cannot clear the alarm before the host is powered off. Its lock expires after 10
-  // s.
+  // Suspend the manager's plugin, so that it cannot clear the alarm before the host is powered off. Its lock
+  // expires after 10 s.
   await gone.shellOk(`kill -STOP ${String(await gone.pluginPid())}`);
   await armNoSpace(first);
   await gone.powerOff();

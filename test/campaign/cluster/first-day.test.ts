@@ -31,7 +31,10 @@ beforeAll(async () => {
 
 afterAll(() => closeAll(hosts));
 
-/** Returns what the terminal shows, which never has a node ID. The hosts share the home directory of this machine. */
+/**
+ * Returns what the terminal shows, which never has a node ID. The hosts share the home directory of this
+ * machine.
+ */
 async function type(host: LabHost, command: string, { code = 0, input = '' } = {}): Promise<string> {
   const script = `export DOCKER_CONFIG=/run/docker-config; exec 2>&1\n${command}`;
   const result = await host.shell(script, { timeoutMs: 300_000, input });

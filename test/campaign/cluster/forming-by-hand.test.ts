@@ -162,8 +162,8 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   await startIdle(b, 'user', 'used');
   await startIdle(a, 'writer', 'held');
   await a.ok('exec', '-d', 'writer', 'sh', '-c', 'while date > /data/now; do sync /data/now; done');
-  // The only voter may run on the host that is powered off next. Without a voter no host can be removed, so move the voter
-  // first.
+  // The only voter may run on the host that is powered off next. Without a voter no host can be removed, so
+  // move the voter first.
   const { nodes } = JSON.parse(await runOk(b, 'node ls --format json')) as NodesMessage;
   const { id: gone } = nodes.find(({ self }) => self)!;
   await runOk(a, `node drain ${gone}`);

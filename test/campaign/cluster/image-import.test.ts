@@ -1,4 +1,6 @@
-/** After an upgrade, a host imports the image of its containers. Here the import lasts until the test ends it. */
+/**
+ * After an upgrade, a host imports the image of its containers. Here the import lasts until the test ends it.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { HealthMessage } from '../../../src/admin/messages/health.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';

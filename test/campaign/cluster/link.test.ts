@@ -1,4 +1,7 @@
-/** The link between hosts that share the user's etcd, as "docker openebs doctor" uses it to compare their clocks. */
+/**
+ * The link between hosts that share the user's etcd, as "docker openebs doctor" uses it to compare their
+ * clocks.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checksOf, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';

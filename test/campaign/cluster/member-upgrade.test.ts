@@ -98,7 +98,8 @@ test('after three plugins are upgraded at once, etcd members are recreated one a
     expect(to).toBeGreaterThan(from);
     if (index > 0) expect(from).toBeGreaterThan(inOrder[index - 1]!.to);
   }
-  // A leader hands over before its restart. The log has no such line if an election has already replaced the leader.
+  // A leader hands over before its restart. The log has no such line if an election has already replaced the
+  // leader.
   const handedOver = hosts.some((host) =>
     host.log().includes('making another etcd member the leader before'),
   );

@@ -1,4 +1,7 @@
-/** What people, engines and disks do on ordinary days, while two hosts share volumes. No written data may be lost without an error. */
+/**
+ * What people, engines and disks do on ordinary days, while two hosts share volumes. No written data may be
+ * lost without an error.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { createEngineProxy, type EngineProxy } from '../../support/engine-proxy.js';
@@ -106,7 +109,10 @@ test('volumes keep working after "chown -R" and "chmod -R" of the directories of
   expect(await runOn(stores, 'far', 'ls /data/load')).toBe('/data/load');
 });
 
-/** Creates the pool `disk` on `stores`, on a disk whose file is /var/lib/NAME. `/var/lib/held` shows it even after an unmount. */
+/**
+ * Creates the pool `disk` on `stores`, on a disk whose file is /var/lib/NAME. `/var/lib/held` shows it even
+ * after an unmount.
+ */
 async function createPool(name: string): Promise<void> {
   await stores.shellOk(`truncate -s 500M /var/lib/${name} && mkfs.ext4 -q /var/lib/${name}
     mkdir -p /var/lib/openebs/pools/${name} /var/lib/held && mount -o loop /var/lib/${name} /var/lib/openebs/pools/${name}

@@ -38,7 +38,9 @@ afterAll(async () => {
   await cluster.close();
 });
 
-/** Starts a container that keeps overwriting blocks of a file with increasing numbers, without the page cache. */
+/**
+ * Starts a container that keeps overwriting blocks of a file with increasing numbers, without the page cache.
+ */
 async function startMarker(host: LabHost, volume: string): Promise<void> {
   const script = `
     dd if=/dev/zero of=/data/marks bs=4096 count=64 conv=fsync 2>/dev/null
@@ -69,7 +71,10 @@ async function startMarker(host: LabHost, volume: string): Promise<void> {
 
 const lastLine = (host: LabHost): Promise<string> => host.ok('logs', '--tail', '1', 'marker');
 
-/** Returns the highest number on the volume's disk. It reads the backing file on the host that serves the volume. */
+/**
+ * Returns the highest number on the volume's disk. It reads the backing file on the host that serves the
+ * volume.
+ */
 async function lastMark(file: string): Promise<number> {
   const { stdout } = await exec('sh', ['-c', `grep -ao 'mark-[0-9]*' ${file} | sort | tail -n 1`]);
   return Number(stdout.trim().slice('mark-'.length));
@@ -85,8 +90,8 @@ async function connectionsTo(host: LabHost, target: string): Promise<string[]> {
 }
 
 /**
- * Waits until the host has taken the volume over, and keeps it in use with an idle container. Otherwise a later detach could
- * end the session of the previous host, instead of the takeover.
+ * Waits until the host has taken the volume over, and keeps it in use with an idle container. Otherwise a
+ * later detach could end the session of the previous host, instead of the takeover.
  */
 async function takeOver(host: LabHost, volume: string): Promise<void> {
   await waitFor(
@@ -283,7 +288,8 @@ test('a host keeps the volumes of its running containers when its plugin is disa
   await disablePlugin(b);
   await a.ok('unpause', target);
   expect((await mounting).code).not.toBe(0);
-  // Without a heartbeat the host would be unavailable after 15 s, and others could take over its volumes 5 s later.
+  // Without a heartbeat the host would be unavailable after 15 s, and others could take over its volumes 5 s
+  // later.
   await sleep(25_000);
   expect((await tryOn(c, 'db', 'true')).stderr).toMatch(/attached to host b|in use on host b/);
   const before = Number(await lastLine(b));

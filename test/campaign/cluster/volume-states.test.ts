@@ -1,4 +1,7 @@
-/** Two hosts say the same about a volume whose pool is full, whose directory is lost, or whose hosts stop or leave. */
+/**
+ * Two hosts say the same about a volume whose pool is full, whose directory is lost, or whose hosts stop or
+ * leave.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, untilStatus, withCli } from '../../support/cli.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';

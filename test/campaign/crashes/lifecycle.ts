@@ -1,9 +1,11 @@
 /**
- * Kills the plugin at fail points of create, mount, unmount and remove. After each operation the volume must have the same
- * containers, files, keys, ports and devices as a volume without a crash. After its removal nothing may be left.
+ * Kills the plugin at fail points of create, mount, unmount and remove. After each operation the volume must
+ * have the same containers, files, keys, ports and devices as a volume without a crash. After its removal
+ * nothing may be left.
  *
- * CRASH_POINTS=all kills at every hit of every fail point, which takes minutes. Without it, CRASH_SEED selects some of them
- * (test/unit/volumes/crash-model.test.ts tests all of them on a host in memory). CRASH_ACCESS=iscsi uses target and initiator.
+ * CRASH_POINTS=all kills at every hit of every fail point, which takes minutes. Without it, CRASH_SEED
+ * selects some of them (test/unit/volumes/crash-model.test.ts tests all of them on a host in memory).
+ * CRASH_ACCESS=iscsi uses target and initiator.
  */
 import { afterAll, afterEach, beforeAll, expect } from 'vitest';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
@@ -61,7 +63,9 @@ export const write = (name: string) =>
   );
 export const read = (name: string) => inside(host, `c-${name}`, 'cat /data/file');
 
-/** Returns the traces without what differs between volumes: ID, name, epoch and the number of the loop device. */
+/**
+ * Returns the traces without what differs between volumes: ID, name, epoch and the number of the loop device.
+ */
 async function normalizedTraces(): Promise<Traces> {
   const traces = await tracesOf(host);
   const text = JSON.stringify({ ...traces, loops: traces.loops.map(() => 'loop') });
@@ -73,8 +77,8 @@ async function normalizedTraces(): Promise<Traces> {
 }
 
 /**
- * Leaves out the target's port and secret, because they can appear late: after this host has used a volume directly, the target
- * serves it again only at the plugin's next timer.
+ * Leaves out the target's port and secret, because they can appear late: after this host has used a volume
+ * directly, the target serves it again only at the plugin's next timer.
  */
 function comparable(operation: Operation, traces: Traces | undefined) {
   if (!traces || operation === 'create' || operation === 'remove') return traces;
@@ -115,7 +119,9 @@ const insideStep: readonly FailPoint[] = [
 const isProbe = (before: FailPoint | undefined, point: FailPoint): boolean =>
   point === 'before mountpoint remove' && before !== 'before unmountFileSystem';
 
-/** True if nothing changes between the two points, so that a crash at either of them leaves the same state. */
+/**
+ * True if nothing changes between the two points, so that a crash at either of them leaves the same state.
+ */
 function isEquivalent(before: FailPoint | undefined, point: FailPoint): boolean {
   if (before === undefined || before === 'after container create' || before === 'after container remove')
     return false;
@@ -127,13 +133,13 @@ function isEquivalent(before: FailPoint | undefined, point: FailPoint): boolean 
 export const all = process.env['CRASH_POINTS'] === 'all';
 export const seed = Number(process.env['CRASH_SEED'] ?? Date.now() % 1_000_000);
 /**
- * Number of tested volumes without CRASH_POINTS=all. `up`: killed in create, mount and remove. `down`: killed in unmount.
- * `detached`: those of `down` that also wait until the volume is detached.
+ * Number of tested volumes without CRASH_POINTS=all. `up`: killed in create, mount and remove. `down`: killed
+ * in unmount. `detached`: those of `down` that also wait until the volume is detached.
  */
 export const volumesInCi = { up: 6, down: 4, detached: 2 };
 /**
- * The engine does not repeat an unmount. The plugin's timer finds mounts that are counted but have no container, and it waits
- * 150 s for an initiator that is stopping (src/volumes/converge/situation.ts).
+ * The engine does not repeat an unmount. The plugin's timer finds mounts that are counted but have no
+ * container, and it waits 150 s for an initiator that is stopping (src/volumes/converge/situation.ts).
  */
 export const DETACHED_MS = LONG_WAIT_MS;
 
@@ -162,7 +168,10 @@ export const waitUntilDetached = (name: string, timeoutMs = 120_000) =>
     ignoreErrors: true,
   });
 
-/** Runs all operations without a crash. Records the fail points that they pass and the traces after each operation. */
+/**
+ * Runs all operations without a crash. Records the fail points that they pass and the traces after each
+ * operation.
+ */
 async function recordModel(): Promise<Model> {
   const after: Partial<Model> = {};
   const name = 'life-model-0';
@@ -185,7 +194,10 @@ async function recordModel(): Promise<Model> {
   return after as Model;
 }
 
-/** Call it at the top of a test file: starts the host before the tests, and removes all volumes after each test. */
+/**
+ * Call it at the top of a test file: starts the host before the tests, and removes all volumes after each
+ * test.
+ */
 export function useCrashHost(): void {
   beforeAll(async () => {
     host = await startCrashHost(
@@ -209,7 +221,10 @@ export function useCrashHost(): void {
   });
 }
 
-/** Runs the operation, kills the plugin at the fail point, waits until the plugin has restarted, and repeats the operation. */
+/**
+ * Runs the operation, kills the plugin at the fail point, waits until the plugin has restarted, and repeats
+ * the operation.
+ */
 async function runWithKill({ operation, point, hit }: Hit, name: string): Promise<void> {
   const what = `${operation}, killed ${point} (${String(hit)})`;
   const killed = await host.pluginPid();
@@ -232,7 +247,8 @@ async function runWithKill({ operation, point, hit }: Hit, name: string): Promis
 interface Lifecycle {
   readonly kill: Partial<Record<Operation, Hit>>;
   /**
-   * What follows an interrupted unmount: the next start of the container at once, or first a wait until the volume is detached.
+   * What follows an interrupted unmount: the next start of the container at once, or first a wait until the
+   * volume is detached.
    */
   readonly afterUnmount?: 'next start' | 'detach';
 }

@@ -1,4 +1,6 @@
-/** Kills the plugin at random times, for CRASH_SECONDS, and calls it in parallel. CRASH_SEED repeats a run. */
+/**
+ * Kills the plugin at random times, for CRASH_SECONDS, and calls it in parallel. CRASH_SEED repeats a run.
+ */
 import { expect, test } from 'vitest';
 import { waitForPluginRestart } from '../../support/crash.js';
 import { displaceDataFile } from '../../support/displaced-file.js';
@@ -45,7 +47,8 @@ test(
       written.push(name);
     }
     for (const name of written) {
-      // A mount whose reply was lost is still counted. Wait for the detach, so that the volume is really mounted again.
+      // A mount whose reply was lost is still counted. Wait for the detach, so that the volume is really
+      // mounted again.
       await waitUntilDetached(name, DETACHED_MS);
       await createContainer(name);
       await expectSuccess('mount', name);

@@ -1,4 +1,7 @@
-/** Resizes on two hosts under faults: a full pool, two at once, older records, a cancellation, a power failure. */
+/**
+ * Resizes on two hosts under faults: a full pool, two at once, older records, a cancellation, a power
+ * failure.
+ */
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { OperationMessage, OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';

@@ -1,4 +1,7 @@
-/** Kills the plugin at each fail point that a resize passes. The volume must reach its size, and keep its data. */
+/**
+ * Kills the plugin at each fail point that a resize passes. The volume must reach its size, and keep its
+ * data.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';
 import {
@@ -30,7 +33,10 @@ beforeAll(async () => {
 
 afterAll(() => host.close());
 
-/** Resizes the volume once for each fail point that matches, by `STEP_MIB` each time. Returns the last size in MiB. */
+/**
+ * Resizes the volume once for each fail point that matches, by `STEP_MIB` each time. Returns the last size in
+ * MiB.
+ */
 async function killAtEachPoint(name: string, matching: RegExp): Promise<number> {
   let mib = (await statusOf(host, name)).sizeBytes / 2 ** 20;
   const next = () => `${String((mib += STEP_MIB))}M`;

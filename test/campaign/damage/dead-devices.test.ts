@@ -47,7 +47,10 @@ async function targetOf(volume: string): Promise<string> {
   return `openebs-target-${(await statusOf(host, volume)).id}`;
 }
 
-/** Returns the process IDs of the daemons (tgtd, qemu-storage-daemon) in a data-plane container, without its first process. */
+/**
+ * Returns the process IDs of the daemons (tgtd, qemu-storage-daemon) in a data-plane container, without its
+ * first process.
+ */
 async function daemonsOf(container: string): Promise<string> {
   const first = await host.ok('inspect', '--format', '{{.State.Pid}}', container);
   return host.shellOk(`cat /proc/${first}/task/${first}/children`);
@@ -100,7 +103,8 @@ test('a mount fails within its timeout if the target does not answer, and works 
 });
 
 /**
- * Perl: waits until a program runs, and then sends a signal to the children of the given process, or to the program itself if none is given.
+ * Perl: waits until a program runs, and then sends a signal to the children of the given process, or to the
+ * program itself if none is given.
  */
 const sendSignalAtStart = `
   my ($program, $signal, $parent) = @ARGV; $| = 1; print "watching\\n";
@@ -120,8 +124,8 @@ async function signalAtStart(...args: string[]) {
 }
 
 test('a mount fails within its timeout if mkfs hangs, and the same mkfs finishes in the background', async () => {
-  // The first mkfs is killed during the create, so the first mount runs mkfs again. The volume is so large that mkfs takes long
-  // enough to be suspended.
+  // The first mkfs is killed during the create, so the first mount runs mkfs again. The volume is so large
+  // that mkfs takes long enough to be suspended.
   const killing = await signalAtStart('mkfs.ext4', 'KILL');
   await createVolume(host, 'made', { size: '500G' });
   expect(killing.output()).toContain('done');
@@ -211,7 +215,10 @@ const checks = {
   xfs: ['xfs_repair', '-n', '-f'],
 } as const;
 
-/** Tries to start another container. The target admits the new initiator only after it has found out that the old one is gone. */
+/**
+ * Tries to start another container. The target admits the new initiator only after it has found out that the
+ * old one is gone.
+ */
 const tryBeside = (script: string) =>
   waitFor('the target admits the new initiator', async () => {
     const result = await tryOn(host, 'cut', script);

@@ -98,7 +98,8 @@ describe('full and read-only pools', () => {
       expect(filled.stderr).toMatch(/No space left on device/);
       // The volume is not read-only: an empty file can be created, because it needs no new blocks.
       await inside(host, 'writer', ': > /data/small; sync /data/small');
-      // The volume may have freed the blocks of the failed write. Fill the pool again, so that it stays nearly full.
+      // The volume may have freed the blocks of the failed write. Fill the pool again, so that it stays
+      // nearly full.
       await host.shellOk(
         `cd ${hostPool}; free=$(df -k --output=avail . | tail -1); [ $free -lt 32768 ] || fallocate -l $((free - 32768))K filler`,
       );
@@ -128,7 +129,8 @@ describe('full and read-only pools', () => {
         'the volume has free space again',
         async () => Number(await inside(host, 'writer', free)) > 1000,
       );
-      // Data that is written to the blocks of a failed write must be kept, although the kernel has recorded an error for them.
+      // Data that is written to the blocks of a failed write must be kept, although the kernel has recorded
+      // an error for them.
       await inside(host, 'writer', `${rewrite}; sha256sum /data/again > /data/again.sum`);
       await inside(host, 'writer', `${fill}; sha256sum -c /data/sums >&2`);
       await waitFor('the status reports no error', async () => (await statusOf(host, 'thin')).error === '');
@@ -536,8 +538,8 @@ test('no volume is lost while the root disk is full, and all volumes work again 
       if (result.code === 0) acknowledged.push(name);
       else expect(result.stderr).toMatch(/full|space/i);
     }
-    // etcd exits when it has no space for a write. It allocates its log in segments of 64 MB, so the test must write that much.
-    // The journal of events alone would need minutes.
+    // etcd exits when it has no space for a write. It allocates its log in segments of 64 MB, so the test
+    // must write that much. The journal of events alone would need minutes.
     let last: unknown;
     await waitFor(
       'etcd has stopped because of the full disk',

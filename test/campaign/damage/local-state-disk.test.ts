@@ -24,7 +24,8 @@ beforeEach(() => {
 
 afterEach(async () => {
   for (const state of opened) await state.close();
-  // A lab host that started meanwhile has copies of the mounts, and keeps the loop device busy until it stops.
+  // A lab host that started meanwhile has copies of the mounts, and keeps the loop device busy until it
+  // stops.
   for (const place of mounted.reverse()) await execOk('umount', ['--lazy', place]);
   rmSync(home, { recursive: true });
 });
@@ -134,7 +135,8 @@ test('a read-only disk is reported, and writes succeed when it is writable again
 });
 
 test('writes fail if the disk cannot flush them, and no acknowledged write is lost', async () => {
-  // A file system on a sparse file, on a disk that becomes full: the file system accepts writes, but flushing them fails.
+  // A file system on a sparse file, on a disk that becomes full: the file system accepts writes, but flushing
+  // them fails.
   const below = join(home, 'below');
   mkdirSync(below);
   await mount(below, '-t', 'tmpfs', '-o', 'size=8m', 'none');

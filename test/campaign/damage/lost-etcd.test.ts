@@ -49,7 +49,8 @@ const losses: readonly (readonly [string, RegExp, string])[] = [
 test.each(losses)(
   'while there are volumes, the plugin does not start an empty etcd in place of one that has lost %s',
   async (_, reason, loss) => {
-    // Suspend the plugin, so that it cannot change files while they are copied, or restart etcd before its files are deleted.
+    // Suspend the plugin, so that it cannot change files while they are copied, or restart etcd before its
+    // files are deleted.
     const plugin = String(await host.pluginPid());
     await host.shellOk(`kill -STOP ${plugin}`);
     await host.shellOk('cd /var/lib/openebs; rm -rf /var/lib/saved; cp -a . /var/lib/saved');

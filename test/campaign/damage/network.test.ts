@@ -37,7 +37,10 @@ afterAll(async () => {
 
 const written = async (): Promise<number> => Number(await user.ok('logs', '--tail', '1', 'writer'));
 
-/** Waits until the writer continues after the network has returned. Returns how long that took, in milliseconds. */
+/**
+ * Waits until the writer continues after the network has returned. Returns how long that took, in
+ * milliseconds.
+ */
 async function waitForWrites(): Promise<number> {
   const beganMs = performance.now();
   const before = await written();

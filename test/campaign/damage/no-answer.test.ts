@@ -1,7 +1,9 @@
 /**
- * A host or a disk that does not answer affects only its own volumes: the plugin stops, starts and mounts others.
+ * A host or a disk that does not answer affects only its own volumes: the plugin stops, starts and mounts
+ * others.
  *
- * The containers write to files that exist. While ext4 still initializes a new file system, a new file would wait for the disk.
+ * The containers write to files that exist. While ext4 still initializes a new file system, a new file would
+ * wait for the disk.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
@@ -34,7 +36,10 @@ afterAll(async () => {
   await closeAll(hosts);
 });
 
-/** Stops, kills and starts the plugin, as a user and an upgrade do, and uses a volume that has nothing to do with the fault. */
+/**
+ * Stops, kills and starts the plugin, as a user and an upgrade do, and uses a volume that has nothing to do
+ * with the fault.
+ */
 async function useOthers(): Promise<void> {
   await disablePlugin(here);
   await here.ok('plugin', 'enable', 'openebs');
@@ -58,7 +63,8 @@ test('while another host does not answer, its volumes block neither the plugin n
   await here.ok('rm', '-f', 'unmounted');
   await useOthers();
   const error = async () => (await statusOf(here, 'unmounted')).error;
-  // The second text is that of a mount: the plugin may still count the container, which Docker lists until its unmount has returned.
+  // The second text is that of a mount: the plugin may still count the container, which Docker lists until
+  // its unmount has returned.
   await expect
     .poll(error, { timeout: 120_000, interval: 500 })
     .toMatch(/(wait for|still waits for the disk or) the host that stores its data/);

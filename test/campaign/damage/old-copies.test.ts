@@ -1,6 +1,6 @@
 /**
- * Somebody puts an older copy in the place of a volume's data, or a compromised target changes its files. Older data is used only
- * after a decision, and a target reaches nothing but its own volume.
+ * Somebody puts an older copy in the place of a volume's data, or a compromised target changes its files.
+ * Older data is used only after a decision, and a target reaches nothing but its own volume.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';
@@ -88,7 +88,10 @@ async function enablePlugin(): Promise<void> {
   await untilUsable(stores);
 }
 
-/** The running container gets errors, and the next one gets the older data only after somebody has deleted the marker. */
+/**
+ * The running container gets errors, and the next one gets the older data only after somebody has deleted the
+ * marker.
+ */
 async function expectDecision({ name, directory }: Volume): Promise<void> {
   const write = () => uses.docker('exec', 'user', 'sh', '-c', 'echo more > /data/more; sync /data/more');
   await waitFor('the container gets I/O errors', async () => (await write()).code !== 0);

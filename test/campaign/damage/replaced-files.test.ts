@@ -1,6 +1,7 @@
 /**
- * Somebody replaces, moves or deletes the backing file of a volume while containers use it, or restores an earlier state of the host
- * that stores it. No written data may be lost without an error, and the command in the error must work.
+ * Somebody replaces, moves or deletes the backing file of a volume while containers use it, or restores an
+ * earlier state of the host that stores it. No written data may be lost without an error, and the command in
+ * the error must work.
  */
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

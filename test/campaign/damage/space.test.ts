@@ -1,5 +1,6 @@
 /**
- * Thin volumes that are together larger than their disk: containers get "no space" errors and can continue when there is space.
+ * Thin volumes that are together larger than their disk: containers get "no space" errors and can continue
+ * when there is space.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -116,10 +117,11 @@ async function unwrittenLimits(): Promise<number[]> {
 
 test('while another program fills a busy disk, writers get "no space" and leave the reserved space to that program', async () => {
   await startAll();
-  // The slower the disk, the more data the volumes could keep in memory, where balloons cannot take its space.
+  // The slower the disk, the more data the volumes could keep in memory, where balloons cannot take its
+  // space.
   await keepDiskBusy();
-  // The program needs three seconds for the reserve of this small disk, and leaves most of it free. One that uses up the reserve within
-  // two seconds is faster than the plugin (docs/volumes.md).
+  // The program needs three seconds for the reserve of this small disk, and leaves most of it free. One that
+  // uses up the reserve within two seconds is faster than the plugin (docs/volumes.md).
   const other = host.shell(
     `for i in $(seq 60); do
        [ $(df -m --output=avail ${pool} | tail -1) -gt 250 ] || exit 0
@@ -138,7 +140,8 @@ test('while another program fills a busy disk, writers get "no space" and leave 
 
 test('other volumes automatically get the space of deleted files', async () => {
   await startAll();
-  // Each file gets only a part of the free space, so several are needed to leave little space for the other volumes.
+  // Each file gets only a part of the free space, so several are needed to leave little space for the other
+  // volumes.
   const atFirst = await freeMib('xfs');
   let before = atFirst;
   for (let file = 1; before > 800; file += 1) {

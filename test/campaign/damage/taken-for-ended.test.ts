@@ -1,8 +1,8 @@
 /**
- * Data-plane containers that run although the engine reports them as exited. An engine (20.10) does this if it cannot signal a
- * container that is just exiting: after the stop timeout it marks the container as exited, although it has restarted meanwhile.
- * The test writes this state into the engine's files while the engine is stopped. With live-restore, the containers keep
- * running.
+ * Data-plane containers that run although the engine reports them as exited. An engine (20.10) does this if
+ * it cannot signal a container that is just exiting: after the stop timeout it marks the container as exited,
+ * although it has restarted meanwhile. The test writes this state into the engine's files while the engine is
+ * stopped. With live-restore, the containers keep running.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -91,9 +91,9 @@ test('the next container uses a backing file that was restored while nobody used
 });
 
 /**
- * Returns the device number of the file system with the loop device's backing file: "" if that file system is dead, and null if
- * the loop device is free. It searches the list of devices in use: if losetup is asked for a single device, it prints that
- * device even if it is free.
+ * Returns the device number of the file system with the loop device's backing file: "" if that file system is
+ * dead, and null if the loop device is free. It searches the list of devices in use: if losetup is asked for
+ * a single device, it prints that device even if it is free.
  */
 async function backing(device: string): Promise<string | null> {
   const listed = await host.shellOk('losetup --noheadings --list --output NAME,BACK-MAJ:MIN');

@@ -39,7 +39,9 @@ test('all hosts are cut off from Ceph: the shop waits, and goes on where it is',
   expect(starts()).toEqual([]);
 });
 
-/** Matches the packets to all OSDs, except the one that has the object by which the plugin checks the pool. */
+/**
+ * Matches the packets to all OSDs, except the one that has the object by which the plugin checks the pool.
+ */
 async function toOtherOsds(): Promise<string> {
   const ceph = lab.ceph!;
   const map = await ceph.ceph('osd', 'map', RBD_POOL, 'openebs.cluster', '--format=json');

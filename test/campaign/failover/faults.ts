@@ -1,6 +1,6 @@
 /**
- * The faults that a protected project must survive without a human, under pgbench and a writer that syncs. After each, every acknowledged
- * write is there, and no writer has written after its successor.
+ * The faults that a protected project must survive without a human, under pgbench and a writer that syncs.
+ * After each, every acknowledged write is there, and no writer has written after its successor.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +21,10 @@ export const BEYOND_FAILOVER_MS = 30_000;
 
 export const ETCD_PORTS = '-p tcp -m multiport --ports 23790,23791';
 
-/** Sets the hosts up, and gives each test a shop that is protected. Returns a function that tells where it runs. */
+/**
+ * Sets the hosts up, and gives each test a shop that is protected. Returns a function that tells where it
+ * runs.
+ */
 export function useLab(lab: FailoverLab): () => Places {
   let places: Places;
   beforeAll(() => lab.start(), 1_200_000);
@@ -122,7 +125,8 @@ export function testLostHost(lab: FailoverLab, places: () => Places): void {
     };
     for (let round = 0; round < 4; round += 1) await flap(3000, 6000);
     await expectShop(lab, active, number);
-    // If an outage interrupts its check of the standby, the host chooses another one. While it is cut off, the choice is fixed.
+    // If an outage interrupts its check of the standby, the host chooses another one. While it is cut off,
+    // the choice is fixed.
     await active.cut();
     const [record] = await Promise.all([
       lab.untilRecord(third, 'the shop has not moved yet', ({ node }) => node === active.name),

@@ -1,6 +1,6 @@
 /**
- * Many failovers in a row, with a fault that a seed chooses, at a moment that it chooses: `FAILOVERS=N FAILOVER_SEED=N`. `PGBENCH=off`
- * leaves only the writer, for a busy machine.
+ * Many failovers in a row, with a fault that a seed chooses, at a moment that it chooses: `FAILOVERS=N
+ * FAILOVER_SEED=N`. `PGBENCH=off` leaves only the writer, for a busy machine.
  */
 import { test } from 'vitest';
 import { sleep } from '../../support/exec.js';

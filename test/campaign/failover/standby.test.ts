@@ -1,6 +1,6 @@
 /**
- * What the plugin prepares and reports before a host is lost, and what arrives on the standby. Traps 8 to 13 are those of
- * docs/decisions/failover.md. The tests build on each other.
+ * What the plugin prepares and reports before a host is lost, and what arrives on the standby. Traps 8 to 13
+ * are those of docs/decisions/failover.md. The tests build on each other.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage } from '../../../src/services/failover/admin-routes.js';
@@ -23,7 +23,10 @@ const BUNDLES = '/var/lib/openebs/standby';
 const PASSWORD = 'correct-horse-battery';
 const COMPOSE = '5.5.1';
 const LABEL = '-l openebs.failover=true';
-/** Compose replaces only the sidecar, because the hash of its configuration contains the ID of the other container. */
+/**
+ * Compose replaces only the sidecar, because the hash of its configuration contains the ID of the other
+ * container.
+ */
 const CREATED = /(?<!sidecar-1) (Recreat|Creat)/;
 const idle = { stop_signal: 'SIGKILL', restart: 'always' };
 const composeFile = {

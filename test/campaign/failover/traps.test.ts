@@ -225,7 +225,8 @@ testDeadDisk(lab, places);
 
 test("only the disk with Docker's data becomes read-only: the host hands the shop over", async () => {
   const { active, standby, number } = places();
-  // The lab has that directory on the disk of this machine, so only the plugin's mount of it can become read-only.
+  // The lab has that directory on the disk of this machine, so only the plugin's mount of it can become
+  // read-only.
   const pid = String(await active.pluginPid());
   const remount = (mode: string) =>
     active.shellOk(`mount --namespace ${pid} --options-mode ignore -o remount,bind,${mode} none /`);
@@ -241,7 +242,10 @@ test("only the disk with Docker's data becomes read-only: the host hands the sho
   await lab.untilCleared(active);
 });
 
-/** Runs a container that mounts a path, until its host has looked for a standby. Returns why it has found none. */
+/**
+ * Runs a container that mounts a path, until its host has looked for a standby. Returns why it has found
+ * none.
+ */
 async function problemsOfReader(host: LabHost, path: string): Promise<string> {
   const options = ['-l', 'openebs.failover=true', '--network=none', '-v', `${path}:/mounted:ro`];
   await host.ok('run', '-d', '--name', 'reader', ...options, 'lab');

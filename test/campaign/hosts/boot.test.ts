@@ -23,16 +23,18 @@ let host: LabHost;
 const services = { one: 'alpha', two: 'beta', three: 'gamma', four: 'delta', five: 'delta' };
 const names = Object.keys(services);
 /**
- * Log messages of an engine that was killed during its start and does not know a container that containerd still has. It can
- * neither start nor remove such a container, whatever volumes it uses (seen with 20.10 in one of ten such starts).
+ * Log messages of an engine that was killed during its start and does not know a container that containerd
+ * still has. It can neither start nor remove such a container, whatever volumes it uses (seen with 20.10 in
+ * one of ten such starts).
  */
 const LOST_TRACK = /id already in use|task [0-9a-f]{64}:? already exists/;
 /** Service -> expected lines of its log. */
 let expectedLogs: Record<string, string[]> = {};
 
 /**
- * Starts a container that logs its start to its volume. On SIGTERM it waits a second and writes a last line, like a database.
- * It sets the trap first, because the first process of a container gets no signals without a handler.
+ * Starts a container that logs its start to its volume. On SIGTERM it waits a second and writes a last line,
+ * like a database. It sets the trap first, because the first process of a container gets no signals without a
+ * handler.
  */
 async function startService(name: string, volume: string): Promise<void> {
   const script = `
@@ -73,7 +75,8 @@ async function expectRestarted(...more: string[]): Promise<void> {
 }
 
 /**
- * Resets the logs to one start before each test, because after a kill it is unknown which services could write their last line.
+ * Resets the logs to one start before each test, because after a kill it is unknown which services could
+ * write their last line.
  */
 async function resetLogs(): Promise<void> {
   await Promise.all(
@@ -112,7 +115,8 @@ describe('with the etcd of the plugin', () => {
     host = await startLabHost({ name: 'boot', plugin: true });
     proxy = createEngineProxy(host);
     await proxy.listen();
-    // The engine tries to start each service only once, and all of them in parallel, so mounts get a long timeout.
+    // The engine tries to start each service only once, and all of them in parallel, so mounts get a long
+    // timeout.
     await installPlugin(host, {
       settings: { ...NO_TRASH, DOCKER_SOCKET: proxy.path, MOUNT_TIMEOUT: '100s' },
     });

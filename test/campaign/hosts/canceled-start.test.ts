@@ -1,4 +1,7 @@
-/** Newer engines cancel a start when its client is gone, and then show that as the container's error instead of the failed mount. */
+/**
+ * Newer engines cancel a start when its client is gone, and then show that as the container's error instead
+ * of the failed mount.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
 import { createVolume, inside, runOn, startProductHost } from '../../support/product.js';

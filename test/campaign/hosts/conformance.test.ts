@@ -1,6 +1,6 @@
 /**
- * Runs the conformance suite (test/conformance) with the real plugin, also while etcd is suspended. This is the hardest kind of
- * outage, because a suspended process keeps its connections open but never answers.
+ * Runs the conformance suite (test/conformance) with the real plugin, also while etcd is suspended. This is
+ * the hardest kind of outage, because a suspended process keeps its connections open but never answers.
  */
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -60,8 +60,8 @@ test('the plugin passes the conformance suite, also while etcd is suspended', as
     throw new Error(wrong.map(({ group, case: name, detail }) => `${group}: ${name}: ${detail}`).join('\n'));
   expect(code).toBe(0);
   await expectTraces(host, before);
-  // The plugin has not restarted during more than a thousand calls. It may have a few more open files than before, because some
-  // connections open and close all the time.
+  // The plugin has not restarted during more than a thousand calls. It may have a few more open files than
+  // before, because some connections open and close all the time.
   expect(await host.pluginPid()).toBe(plugin);
   await waitFor('the plugin has closed its file descriptors', async () => (await descriptors()) <= open + 4, {
     everyMs: 1000,

@@ -72,7 +72,8 @@ test('volumes work on an engine with user namespaces', async () => {
   const maps = `
     echo daemon:100000:65536 >/run/subid
     for file in /etc/subuid /etc/subgid; do [ -e $file ] || touch $file; mount --bind /run/subid $file; done`;
-  // Such an engine uses another data directory, so the prepared images and the prepared plugin cannot be used.
+  // Such an engine uses another data directory, so the prepared images and the prepared plugin cannot be
+  // used.
   host = await startLabHost({
     name: 'userns',
     images: false,

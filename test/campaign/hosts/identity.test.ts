@@ -73,7 +73,8 @@ test('the plugin waits for the disk of its state directory at boot and does not 
     host.log().includes('/var/lib/openebs contains no data of the plugin, but this host has containers'),
   );
   expect(await host.shellOk('cd /var/lib/openebs; find . -type f')).toBe('');
-  // The plugin creates its directories again at each try. The loop prevents `mv` from moving the state into one of them.
+  // The plugin creates its directories again at each try. The loop prevents `mv` from moving the state into
+  // one of them.
   await host.shellOk(
     'until rm -rf /var/lib/openebs && mv -T /var/lib/away /var/lib/openebs; do test -d /var/lib/away; done',
   );

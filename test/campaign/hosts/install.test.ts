@@ -31,7 +31,8 @@ test('the plugin can be installed from a registry under an alias and with settin
 
 test('the plugin keeps its volumes when it is disabled, gets new settings and is enabled again', async () => {
   const refused = await host.docker('plugin', 'set', 'openebs', 'LOG_LEVEL=debug');
-  expect(refused.stderr).toContain('disable plugin'); // the engine changes settings only while the plugin is disabled
+  // The engine changes settings only while the plugin is disabled.
+  expect(refused.stderr).toContain('disable plugin');
   await disablePlugin(host);
   await host.ok('plugin', 'set', 'openebs', 'LOG_LEVEL=debug');
   await host.ok('plugin', 'enable', 'openebs');

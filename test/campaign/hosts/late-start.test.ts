@@ -1,6 +1,6 @@
 /**
- * The engine finishes the start of a container even if the plugin has stopped waiting for it. A modified runc delays the start for
- * as long as the test wants.
+ * The engine finishes the start of a container even if the plugin has stopped waiting for it. A modified runc
+ * delays the start for as long as the test wants.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';

@@ -67,7 +67,8 @@ const checkVolumes = async () => {
     ignoreErrors: true,
   });
   await createVolume(host, 'more', { size: '200M' });
-  // An engine can drop the mounts of a plugin that has just started. The plugin notices this within seconds and restarts.
+  // An engine can drop the mounts of a plugin that has just started. The plugin notices this within seconds
+  // and restarts.
   await waitFor(
     'a container has written',
     async () => {

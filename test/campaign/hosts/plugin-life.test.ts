@@ -46,7 +46,9 @@ async function health(): Promise<Health> {
   return JSON.parse(text) as Health;
 }
 
-/** ID, start time and restart count of a container. They stay the same unless it is restarted or recreated. */
+/**
+ * ID, start time and restart count of a container. They stay the same unless it is restarted or recreated.
+ */
 function lifeOf(container: string): Promise<string> {
   return host.ok('inspect', '--format', '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}', container);
 }
@@ -57,8 +59,8 @@ async function rolesOf(volume: string): Promise<[target: string, initiator: stri
 }
 
 /**
- * Waits until the plugin has detached the volume. The plugin finds unused volumes itself, because the engine sends no unmount
- * while the plugin is disabled.
+ * Waits until the plugin has detached the volume. The plugin finds unused volumes itself, because the engine
+ * sends no unmount while the plugin is disabled.
  */
 async function waitUntilDetached(volume: string): Promise<void> {
   await waitFor(

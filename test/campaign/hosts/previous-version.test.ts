@@ -1,6 +1,6 @@
 /**
- * An upgrade from a previous version of the plugin, the way back, and the upgrade again, while containers write to volumes of a
- * cluster. It needs a build of that version:
+ * An upgrade from a previous version of the plugin, the way back, and the upgrade again, while containers
+ * write to volumes of a cluster. It needs a build of that version:
  *
  *     git worktree add /tmp/previous REVISION && make -C /tmp/previous plugin
  *     PREVIOUS_PLUGIN=/tmp/previous/build/plugin make test ONLY=previous-version

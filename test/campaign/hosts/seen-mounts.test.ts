@@ -1,7 +1,7 @@
 /**
- * When an engine starts after a kill, it can unmount the directory in which it sees the plugin's mounts, while it restarts the
- * plugin. This is a race. A modified runc reproduces it on demand: it unmounts the directory just before the plugin's process
- * starts.
+ * When an engine starts after a kill, it can unmount the directory in which it sees the plugin's mounts,
+ * while it restarts the plugin. This is a race. A modified runc reproduces it on demand: it unmounts the
+ * directory just before the plugin's process starts.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
@@ -72,8 +72,8 @@ test('if the engine was killed and then does not see the mounts of the plugin, t
   );
   expect(await host.shellOk('ls /run/lose')).toBe('');
   expect(countInLog(RESTARTS)).toBe(1);
-  // The container's first start failed, which removed the mount from before the kill. Its next start created a mount with
-  // another ID.
+  // The container's first start failed, which removed the mount from before the kill. Its next start created
+  // a mount with another ID.
   await waitFor('exactly one mount is counted', async () => (await statusOf(host, 'db')).mountsHere === 1, {
     timeoutMs: LONG_WAIT_MS,
     everyMs: 1000,

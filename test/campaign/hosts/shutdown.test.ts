@@ -155,7 +155,8 @@ describe('while a container writes', () => {
       return stdout.includes('draining');
     });
     await writer.waitForPasses();
-    // Another container either fails with the reason, because the device is stopping, or waits and gets a new device.
+    // Another container either fails with the reason, because the device is stopping, or waits and gets a new
+    // device.
     const other = await tryOn(host, 'loaded', 'ls /data/load');
     expect(other.code === 0 ? other.stdout : other.stderr).toMatch(
       other.code === 0 ? /load/ : /initiator.*(draining|stopping)/s,

@@ -1,4 +1,7 @@
-/** The plugin loads so slowly, as on an overloaded host, that the engine would disable it if its socket waited for that. */
+/**
+ * The plugin loads so slowly, as on an overloaded host, that the engine would disable it if its socket waited
+ * for that.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';
 import type { LabHost } from '../../support/lab.js';

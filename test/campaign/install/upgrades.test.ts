@@ -1,4 +1,7 @@
-/** Upgrades the release archive under a writer, removes it, and installs it again. The tests build on each other. */
+/**
+ * Upgrades the release archive under a writer, removes it, and installs it again. The tests build on each
+ * other.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';

@@ -1,6 +1,7 @@
 /**
- * Mistakes and faults while a cluster is formed: two hosts create a cluster at once, a host creates one while it joins another,
- * and a host joins late. Uses the CLI, because users follow its messages to correct the situation.
+ * Mistakes and faults while a cluster is formed: two hosts create a cluster at once, a host creates one while
+ * it joins another, and a host joins late. Uses the CLI, because users follow its messages to correct the
+ * situation.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, tokenIn, withCli } from '../../support/cli.js';

@@ -1,6 +1,7 @@
 /**
- * Numbered failure cases (test/README.md) in a cluster of five hosts. Only those without another test on real hosts: for killed
- * leaders, pauses and short faults see register.test.ts, and for the return of a replaced host ../cluster/forming.test.ts.
+ * Numbered failure cases (test/README.md) in a cluster of five hosts. Only those without another test on real
+ * hosts: for killed leaders, pauses and short faults see register.test.ts, and for the return of a replaced
+ * host ../cluster/forming.test.ts.
  */
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -195,7 +196,8 @@ test('case 4: a member is replaced if its host has the data of another member', 
 
 test('case 19: the number of voters changes from three to five and back, one member at a time, while the leader stays and writes continue', async () => {
   const [a] = hosts as [LabHost];
-  // A host reports the members as of its last check, so this one may still show the learner of the previous test.
+  // A host reports the members as of its last check, so this one may still show the learner of the previous
+  // test.
   await waitForVoters(a, 3);
   const register = createRegister(
     '/cases-test/',

@@ -1,6 +1,6 @@
 /**
- * Kills the plugin on real hosts at each fail point of init, join and leave, and of a member's move to another host. The other
- * hosts and the restarted plugin must complete the operation.
+ * Kills the plugin on real hosts at each fail point of init, join and leave, and of a member's move to
+ * another host. The other hosts and the restarted plugin must complete the operation.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -46,8 +46,8 @@ afterAll(async () => {
 });
 
 /**
- * Runs the operation and kills plugins at the fail points, in this order. Resolves when the operation has ended, all fail
- * points were reached and all killed plugins run again.
+ * Runs the operation and kills plugins at the fail points, in this order. Resolves when the operation has
+ * ended, all fail points were reached and all killed plugins run again.
  */
 async function runWithKills(kills: readonly Kill[], operation: () => Promise<unknown>): Promise<void> {
   const restarts: Promise<void>[] = [];
@@ -74,8 +74,8 @@ async function killAt(point: FailPoint, who: readonly LabHost[]): Promise<[LabHo
 }
 
 /**
- * Waits until the engine has restarted the plugin. If the plugin died too early, the engine disables it, and this function
- * enables it again.
+ * Waits until the engine has restarted the plugin. If the plugin died too early, the engine disables it, and
+ * this function enables it again.
  */
 async function waitForRestart(host: LabHost, killed: number): Promise<void> {
   await waitFor(
@@ -171,7 +171,8 @@ const moving: readonly (readonly [string, (from: LabHost, to: LabHost) => Kill[]
       ['after member remove', hosts],
     ],
   ],
-  // Separate from the other points: the host could reach this one right after the removal, before the test has armed it.
+  // Separate from the other points: the host could reach this one right after the removal, before the test
+  // has armed it.
   ['after the old data was moved away', (from) => [['after member aside', [from]]]],
   [
     'while the container of the old member is removed',

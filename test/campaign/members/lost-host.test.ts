@@ -41,7 +41,9 @@ async function expectReplaced(host: LabHost, former: string | undefined): Promis
   await waitForVoters(host, 3);
 }
 
-/** Runs the script in the data directory of the member, and then kills etcd. Its container starts it again. */
+/**
+ * Runs the script in the data directory of the member, and then kills etcd. Its container starts it again.
+ */
 function damage(host: LabHost, script: string): Promise<string> {
   return host.shellOk(
     `cd /var/lib/openebs/etcd; pid=$(pgrep -x etcd); kill -STOP $pid; ${script}; kill -KILL $pid`,

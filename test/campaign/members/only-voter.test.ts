@@ -23,7 +23,9 @@ async function seesOnlyVoter(host: LabHost, voter: LabHost): Promise<boolean> {
   return members.length === 1 && members[0]!.peerUrl.includes(`//${voter.address}:`);
 }
 
-/** In the first 5 s of a new member, etcd refuses to remove the other one. That delay would hide the fault. */
+/**
+ * In the first 5 s of a new member, etcd refuses to remove the other one. That delay would hide the fault.
+ */
 async function drainWithSlowLearner(drained: LabHost): Promise<void> {
   const hosts = [one, two];
   for (const host of hosts) arm(host, { action: 'wait', point: 'before member promote' });

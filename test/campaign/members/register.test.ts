@@ -1,6 +1,6 @@
 /**
- * Clients on three hosts read, write and swap one register in the plugin's etcd, while the leader's host has one fault after
- * another. REGISTER_SEED repeats the order of the faults.
+ * Clients on three hosts read, write and swap one register in the plugin's etcd, while the leader's host has
+ * one fault after another. REGISTER_SEED repeats the order of the faults.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import {

@@ -1,5 +1,6 @@
 /**
- * Members that run but are too slow: a leader that is suspended or has a slow disk, and a new member with a slow connection.
+ * Members that run but are too slow: a leader that is suspended or has a slow disk, and a new member with a
+ * slow connection.
  */
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -128,8 +129,8 @@ test('case 21: writes of a suspended host are rejected after another host has ta
 });
 
 /**
- * Lets only ten packets per second through to the member, a few kB. It uses iptables, because few kernels support traffic
- * shaping for incoming packets.
+ * Lets only ten packets per second through to the member, a few kB. It uses iptables, because few kernels
+ * support traffic shaping for incoming packets.
  */
 const limitPackets = `
   iptables -w -I INPUT -i eth0 -p tcp -m multiport --ports 23791 -j DROP

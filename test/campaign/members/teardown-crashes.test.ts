@@ -1,6 +1,6 @@
 /**
- * Takes a cluster down while the plugin of one host is killed at different points, with two callers at once, while a container
- * starts, and while a host is unavailable. No data may be lost.
+ * Takes a cluster down while the plugin of one host is killed at different points, with two callers at once,
+ * while a container starts, and while a host is unavailable. No data may be lost.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -51,8 +51,8 @@ async function listRunning(host: LabHost): Promise<string> {
 }
 
 /**
- * Waits until nothing of the plugin runs. If the plugin dies too early, the engine disables it before the teardown has
- * finished. This function then enables the plugin, so that the teardown continues.
+ * Waits until nothing of the plugin runs. If the plugin dies too early, the engine disables it before the
+ * teardown has finished. This function then enables the plugin, so that the teardown continues.
  */
 async function waitUntilDown(host: LabHost): Promise<void> {
   await waitFor(
@@ -67,8 +67,8 @@ async function waitUntilDown(host: LabHost): Promise<void> {
 }
 
 /**
- * Enables all plugins and waits until the cluster works again. A plugin that had not finished the teardown finishes it first,
- * and must be enabled a second time.
+ * Enables all plugins and waits until the cluster works again. A plugin that had not finished the teardown
+ * finishes it first, and must be enabled a second time.
  */
 async function restartCluster(): Promise<void> {
   await Promise.all(
@@ -93,7 +93,9 @@ async function restartCluster(): Promise<void> {
   for (const host of hosts) expect(existsSync(join(host.lib, 'openebs/transition.json'))).toBe(false);
 }
 
-/** Checks that at least one caller succeeds. The other can fail, because a teardown is already in progress. */
+/**
+ * Checks that at least one caller succeeds. The other can fail, because a teardown is already in progress.
+ */
 function expectOneSuccess(results: readonly Result[]): void {
   expect(results.some(({ code }) => code === 0)).toBe(true);
   for (const { code, stdout, stderr } of results)

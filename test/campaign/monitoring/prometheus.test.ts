@@ -1,4 +1,7 @@
-/** What docs/monitoring.md promises, with a real Prometheus, two hosts and Ceph. The cases build on each other. */
+/**
+ * What docs/monitoring.md promises, with a real Prometheus, two hosts and Ceph. The cases build on each
+ * other.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';

@@ -1,4 +1,7 @@
-/** "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at first. */
+/**
+ * "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at
+ * first.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { arm, hasFired, killAtFailPoint, startCrashHost } from '../../support/crash.js';

@@ -1,4 +1,7 @@
-/** Moves between two real hosts: in use, under kills and power failures, with full pools, older records and an old cache. */
+/**
+ * Moves between two real hosts: in use, under kills and power failures, with full pools, older records and an
+ * old cache.
+ */
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { OperationMessage, OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';

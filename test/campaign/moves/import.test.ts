@@ -1,4 +1,7 @@
-/** Imports on a real engine, with the commands of docs/import.md: what they keep, what Compose makes of it, and faults. */
+/**
+ * Imports on a real engine, with the commands of docs/import.md: what they keep, what Compose makes of it,
+ * and faults.
+ */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import type { OperationsMessage } from '../../../src/admin/messages.js';
@@ -201,7 +204,10 @@ it.for(['1', '2.40.1', '5.5.1'])(
   },
 );
 
-/** Starts a container with the local volume `db`. Each of its starts adds a line, also those that the import does not expect. */
+/**
+ * Starts a container with the local volume `db`. Each of its starts adds a line, also those that the import
+ * does not expect.
+ */
 async function startCounting(): Promise<void> {
   const script = `trap 'exit 0' TERM; echo start >> /data/starts; sync /data/starts /data; echo started; sleep 1000000 & wait`;
   const mount = 'type=volume,volume-driver=local,src=db,dst=/data';
@@ -296,7 +302,10 @@ it('keeps the copy if the original is removed, and the plugin restarts', async (
   expect(await runOn(host, 'db', 'cat /data/file')).toBe('orders');
 });
 
-/** Removes all local volumes that no container has. Since API 1.42, a prune spares those with a name unless it is told otherwise. */
+/**
+ * Removes all local volumes that no container has. Since API 1.42, a prune spares those with a name unless it
+ * is told otherwise.
+ */
 const pruneVolumes = () => host.shellOk('DOCKER_API_VERSION=1.41 docker volume prune -f');
 
 /** Lets the import go on until its next job has started. */

@@ -1,4 +1,6 @@
-/** `project move` between two hosts, with real engines, Compose and volumes. The tests build on each other. */
+/**
+ * `project move` between two hosts, with real engines, Compose and volumes. The tests build on each other.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { clusterSocket } from '../../support/cluster-api.js';

@@ -1,4 +1,7 @@
-/** Transfers of files on each file system: shared blocks, full pools, and failures at each step. They need no lab host. */
+/**
+ * Transfers of files on each file system: shared blocks, full pools, and failures at each step. They need no
+ * lab host.
+ */
 import * as fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,6 +1,7 @@
 /**
- * Resizes a mounted ext4 as a user does, on a host that has CAP_SYS_RESOURCE. A test machine may lack that capability, so the engine and
- * the plugin run in a kernel of their own: User-Mode Linux, with the files of this machine as its read-only root.
+ * Resizes a mounted ext4 as a user does, on a host that has CAP_SYS_RESOURCE. A test machine may lack that
+ * capability, so the engine and the plugin run in a kernel of their own: User-Mode Linux, with the files of
+ * this machine as its read-only root.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,7 @@
-/** What people do with containers, on a real engine: image IDs, replicas, slow stops, names in DNS, and inspections that hang. */
+/**
+ * What people do with containers, on a real engine: image IDs, replicas, slow stops, names in DNS, and
+ * inspections that hang.
+ */
 import { spawn } from 'node:child_process';
 import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';

@@ -1,6 +1,7 @@
 /**
- * Follows docs/dns.md, docs/caddy.md and docs/haproxy.md on two hosts, with the commands and configurations of these pages. Caddy
- * runs on the first host and HAProxy on the second. Lab hosts have no systemd, so the test starts the programs itself.
+ * Follows docs/dns.md, docs/caddy.md and docs/haproxy.md on two hosts, with the commands and configurations
+ * of these pages. Caddy runs on the first host and HAProxy on the second. Lab hosts have no systemd, so the
+ * test starts the programs itself.
  */
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -14,7 +15,10 @@ import { webServer } from '../../support/web.js';
 
 const CADDY = '/usr/bin/caddy';
 const HAPROXY = '/usr/sbin/haproxy';
-/** Caddy chooses at random. With three containers, so many requests miss one of them less than once in 10^10 times. */
+/**
+ * Caddy chooses at random. With three containers, so many requests miss one of them less than once in 10^10
+ * times.
+ */
 const REQUESTS = 60;
 
 const whyNoProxies = [CADDY, HAPROXY].every((program) => existsSync(program))
@@ -99,7 +103,9 @@ async function startReplica({ host, page }: Site, name: string, ...options: stri
   await host.ok(...args, '--name', name, ...options, ...webServer(name));
 }
 
-/** Runs the page's `curl` for many requests. Returns the different answers; for a failed request, its status. */
+/**
+ * Runs the page's `curl` for many requests. Returns the different answers; for a failed request, its status.
+ */
 async function answersOf({ host, page }: Site): Promise<string[]> {
   const curl = `${blockOf(page, 'curl ').trim()}'?[1-${String(REQUESTS)}]'`;
   const { stdout } = await host.shell(`${curl} --silent --fail --fail-early --write-out ' %{http_code}\\n'`);

@@ -1,4 +1,7 @@
-/** Runs the image of the stand-alone registrator with the commands of docs/registrator.md, on an engine without the plugin. */
+/**
+ * Runs the image of the stand-alone registrator with the commands of docs/registrator.md, on an engine
+ * without the plugin.
+ */
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { waitFor } from '../../support/exec.js';

@@ -1,4 +1,7 @@
-/** The registrators of two hosts with one external etcd: policies in etcd, and a start while etcd is unavailable. */
+/**
+ * The registrators of two hosts with one external etcd: policies in etcd, and a start while etcd is
+ * unavailable.
+ */
 import { dirname } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, startCluster } from '../../support/cluster.js';

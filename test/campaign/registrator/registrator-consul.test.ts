@@ -1,6 +1,6 @@
 /**
- * Runs the image of the stand-alone registrator with a Consul agent, with the commands of docs/registrator.md and
- * docs/migrate.md.
+ * Runs the image of the stand-alone registrator with a Consul agent, with the commands of docs/registrator.md
+ * and docs/migrate.md.
  */
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
@@ -83,7 +83,8 @@ test('the registrator registers services with their checks in Consul', async () 
 test('the registrator replaces gliderlabs/registrator and accepts its command line', async () => {
   await startAgent();
   await startWeb('moved', ['18086:80'], { NAME: 'moved' });
-  // Registrations of the old registrator for a running and for a removed container, and one of another program.
+  // Registrations of the old registrator for a running and for a removed container, and one of another
+  // program.
   for (const id of ['consul:moved:80', 'consul:gone:80', 'consul:made:by:hand']) {
     const input = JSON.stringify({ ID: id, Name: 'web', Port: 1, Address: '192.0.2.1' });
     await host.shellOk(`curl -sf -X PUT --data @- ${url}/agent/service/register`, { input });
@@ -135,7 +136,8 @@ test('the registrator waits until the host has an address, then registers both p
 
 test('after Consul removes a service with a critical check, the registrator registers it again as critical', async () => {
   await startAgent();
-  // Nothing reports to the check, so it becomes critical after its TTL, and Consul removes the service a minute later.
+  // Nothing reports to the check, so it becomes critical after its TTL, and Consul removes the service a
+  // minute later.
   const labels = { CHECK_TTL: '20s', CHECK_INITIAL_STATUS: 'passing', CHECK_DEREGISTER_AFTER: '1m' };
   await startWeb('silent', ['18088:80'], { ID: 'silent', ...labels });
   await host.ok('run', '-d', ...run, ...consul);

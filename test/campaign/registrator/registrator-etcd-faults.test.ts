@@ -1,7 +1,8 @@
 /**
- * The stand-alone registrator with a real engine, while etcd loses its leader, runs out of space, compacts its history or is
- * suspended, and while the registrator's clock jumps. At the end of each test, etcd must match the engine, and keys of objects
- * that still exist must never have been deleted. REGISTRATOR_SEED repeats the changes of a run.
+ * The stand-alone registrator with a real engine, while etcd loses its leader, runs out of space, compacts
+ * its history or is suspended, and while the registrator's clock jumps. At the end of each test, etcd must
+ * match the engine, and keys of objects that still exist must never have been deleted. REGISTRATOR_SEED
+ * repeats the changes of a run.
  */
 import { globSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -137,7 +138,8 @@ describe('the registrator', () => {
     await waitFor(
       'the keys of the container that was removed without a registrator are deleted',
       async () => {
-        // The new process must delete them. Otherwise they could simply expire during a slow start, with all other keys.
+        // The new process must delete them. Otherwise they could simply expire during a slow start, with all
+        // other keys.
         await renewLeases(etcd);
         return isGone(goingUnseen);
       },
@@ -157,7 +159,8 @@ describe('the registrator', () => {
   });
 
   it('registers all changes after it was suspended while the history of etcd was compacted', async (context) => {
-    // The plugin's own etcd: one from before April 2024, as in Debian 12, can skip the notice of the compaction (docs/cluster.md).
+    // The plugin's own etcd: one from before April 2024, as in Debian 12, can skip the notice of the
+    // compaction (docs/cluster.md).
     const program = join(repository, 'build/image/usr/bin/etcd');
     const { etcd, registrator } = await begin(context, { program });
     await prepareChanges();
@@ -168,8 +171,8 @@ describe('the registrator', () => {
     const taken = await findPermanentKeys(etcd, 'net1');
 
     process.signal('SIGSTOP');
-    // More data than fits into the buffers of etcd and the network while the watch does not read. So etcd must read the changes
-    // from its history.
+    // More data than fits into the buffers of etcd and the network while the watch does not read. So etcd
+    // must read the changes from its history.
     await sideBySide(600, 8, async (index) => {
       await putKey(etcd, '/openebs/objects/noise', `${String(index)}${'x'.repeat(50_000)}`);
       await putKey(etcd, '/openebs/registry/claims/noise', `${String(index)}${'x'.repeat(50_000)}`);
@@ -240,7 +243,10 @@ describe('the registrator', () => {
 interface FakeVolumes {
   readonly engine: FakeEngine;
   readonly events: number;
-  /** Creates `count` volumes and removes the previous ones. Returns when the registrator has inspected the new ones. */
+  /**
+   * Creates `count` volumes and removes the previous ones. Returns when the registrator has inspected the new
+   * ones.
+   */
   replace(count: number): Promise<void>;
 }
 

@@ -1,7 +1,7 @@
 /**
- * The stand-alone registrator with a real engine and a real etcd, while each of them fails. The tests compute from the engine's
- * answers what etcd must contain (test/support/registrator.ts), and compare it with all of etcd. REGISTRATOR_KILLS is the
- * number of random kills, and REGISTRATOR_SEED repeats a run.
+ * The stand-alone registrator with a real engine and a real etcd, while each of them fails. The tests compute
+ * from the engine's answers what etcd must contain (test/support/registrator.ts), and compare it with all of
+ * etcd. REGISTRATOR_KILLS is the number of random kills, and REGISTRATOR_SEED repeats a run.
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
@@ -108,7 +108,8 @@ describe('a registrator', () => {
       const { etcd, registrator } = await begin(context);
       console.log(`REGISTRATOR_SEED=${String(seed)} REGISTRATOR_KILLS=${String(kills)}`);
       const random = createRandom(seed);
-      // Longer than any pause of a busy machine. So each change comes from a registrator, not from an expired lease.
+      // Longer than any pause of a busy machine. So each change comes from a registrator, not from an expired
+      // lease.
       const one = registrator({ LEASE: '2m' });
       await up('stays', ...published('stays'));
       await host.ok('network', 'create', 'net1');

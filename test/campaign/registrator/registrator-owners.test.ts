@@ -1,7 +1,7 @@
 /**
- * Two registrators that want the same keys, like those of two hosts, with every order of start, stop and crash. As long as one
- * of them runs, no key may be deleted, not even briefly. When both have stopped, no key may be left. REGISTRATOR_SEED repeats a
- * run.
+ * Two registrators that want the same keys, like those of two hosts, with every order of start, stop and
+ * crash. As long as one of them runs, no key may be deleted, not even briefly. When both have stopped, no key
+ * may be left. REGISTRATOR_SEED repeats a run.
  */
 import { beforeAll, describe, expect, it, type TestContext } from 'vitest';
 import { createRandom } from '../../support/random.js';

@@ -1,4 +1,7 @@
-/** Labels in the forms that people's files have them, on real engines, and with a real Traefik on another host. */
+/**
+ * Labels in the forms that people's files have them, on real engines, and with a real Traefik on another
+ * host.
+ */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
@@ -21,7 +24,10 @@ const routeOf = (name: string, port?: number) => [
   ...(port === undefined ? [] : [`services.${name}.loadbalancer.server.port=${String(port)}`]),
 ];
 
-/** Starts a container that answers with its name at one port. @param options of `docker run`, separated by spaces */
+/**
+ * Starts a container that answers with its name at one port. @param options of `docker run`, separated by
+ * spaces
+ */
 function serve(name: string, port: number, options: string, labels: string[]): Promise<string> {
   const words = options.split(' ').filter(Boolean);
   return back.ok('run', '-d', '--name', name, ...words, ...labelled(...labels), ...webServer(name, port));

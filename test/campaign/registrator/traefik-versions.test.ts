@@ -1,4 +1,7 @@
-/** Gives real versions of Traefik the files of the policy `traefik`, and compares them with Traefik's own Docker provider. */
+/**
+ * Gives real versions of Traefik the files of the policy `traefik`, and compares them with Traefik's own
+ * Docker provider.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -61,7 +64,9 @@ async function startTraefik(version: string, ...flags: string[]) {
 
 const hasRouter = (name: string) => (data: RawData) => data['routers']?.[name] !== undefined;
 
-/** One container for each label, with names of its own, and with a router that uses what the label defines. */
+/**
+ * One container for each label, with names of its own, and with a router that uses what the label defines.
+ */
 function withEachLabel(valueOf = (usual: string) => usual): MadeUp[] {
   return everyLabel().map(([label, value], index) => {
     const name = `c${String(index)}`;
@@ -146,7 +151,8 @@ test("each documented label means the same in the file as for Traefik's Docker p
     'traefik.tcp.routers.t.rule': 'HostSNI(`*`)',
     'traefik.tcp.middlewares.t.inflightconn.amount': '1',
   };
-  // The Docker provider of 3.7.1 does not read the middlewares of services yet, and crashes with basicauth without users.
+  // The Docker provider of 3.7.1 does not read the middlewares of services yet, and crashes with basicauth
+  // without users.
   const documented = withEachLabel().filter(
     (one) => !/services\.\w+\.middlewares|basicauth\.(?!users")|tls\.stores/.test(JSON.stringify(one)),
   );

@@ -1,4 +1,7 @@
-/** Follows docs/traefik.md with a real Traefik: two hosts with the plugin, and one with the stand-alone registrator. */
+/**
+ * Follows docs/traefik.md with a real Traefik: two hosts with the plugin, and one with the stand-alone
+ * registrator.
+ */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';

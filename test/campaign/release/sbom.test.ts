@@ -1,4 +1,7 @@
-/** The lists of the packages in a release, as real scanners read them. The advisories are invented, so the results never change. */
+/**
+ * The lists of the packages in a release, as real scanners read them. The advisories are invented, so the
+ * results never change.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -78,7 +81,8 @@ test.skipIf(whyNoConda !== null).each([
     { env: { SYFT_CHECK_FOR_APP_UPDATE: 'false' }, timeoutMs: 600_000 },
   );
   const plain = (purls: readonly string[]) => new Set(purls.map((purl) => purl.replace(/\?.*/, '')));
-  // syft also names the plugin itself, Go's library, and etcd and restic without versions. It cannot see their modules.
+  // syft also names the plugin itself, Go's library, and etcd and restic without versions. It cannot see
+  // their modules.
   const found = text
     .split('\n')
     .filter((purl) => /^pkg:(?!npm\/openebs|golang\/stdlib|golang[^@]*$)/.test(purl));

@@ -1,4 +1,7 @@
-/** Shows that a service is its folders and one line: in a copy without them, the rest compiles and passes its unit tests. */
+/**
+ * Shows that a service is its folders and one line: in a copy without them, the rest compiles and passes its
+ * unit tests.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { expect, it } from 'vitest';

@@ -1,4 +1,6 @@
-/** The checks of idle volumes must end. They go on for ever if a check does something that counts as a change. */
+/**
+ * The checks of idle volumes must end. They go on for ever if a check does something that counts as a change.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
 import { createVolume, runOn, startProductHost, statusOf } from '../../support/product.js';

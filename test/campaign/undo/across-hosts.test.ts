@@ -1,4 +1,6 @@
-/** Snapshots and rollbacks of volumes that two hosts store, and a freeze that loses everybody who knows of it. */
+/**
+ * Snapshots and rollbacks of volumes that two hosts store, and a freeze that loses everybody who knows of it.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';

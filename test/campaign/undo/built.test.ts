@@ -1,4 +1,7 @@
-/** The provider with a project that builds its image. The part `new-engine` runs this with the containerd image store. */
+/**
+ * The provider with a project that builds its image. The part `new-engine` runs this with the containerd
+ * image store.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';

@@ -1,4 +1,7 @@
-/** The engine goes on with a stop whose caller is gone, and shows the container as running until the stop has ended. */
+/**
+ * The engine goes on with a stop whose caller is gone, and shows the container as running until the stop has
+ * ended.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';

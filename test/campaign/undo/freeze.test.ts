@@ -1,4 +1,7 @@
-/** The freeze of a snapshot on one host: whoever dies, it thaws, and it never thaws a freeze of another program. */
+/**
+ * The freeze of a snapshot on one host: whoever dies, it thaws, and it never thaws a freeze of another
+ * program.
+ */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';
 import { disarm, killAndWait, killAt, recordFailPoints, startCrashHost } from '../../support/crash.js';

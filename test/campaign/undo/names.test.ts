@@ -1,4 +1,7 @@
-/** Docker takes a name such as `db` for the beginning of an ID. A rollback, move, import or failover must not act on that stranger. */
+/**
+ * Docker takes a name such as `db` for the beginning of an ID. A rollback, move, import or failover must not
+ * act on that stranger.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import type { DockerClient } from '../../../src/docker/client.js';

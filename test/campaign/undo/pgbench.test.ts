@@ -1,4 +1,7 @@
-/** Snapshots that are taken while pgbench runs contain a database that starts, is consistent, and has every earlier commit. */
+/**
+ * Snapshots that are taken while pgbench runs contain a database that starts, is consistent, and has every
+ * earlier commit.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { importSoakImage } from '../../soak/image.js';
 import { withCli } from '../../support/cli.js';
@@ -28,7 +31,9 @@ afterEach(() => cleanUp(host));
 
 afterAll(() => host.close());
 
-/** Starts a second server on a copy of the snapshot. Returns its balances, and the number of its transactions. */
+/**
+ * Starts a second server on a copy of the snapshot. Returns its balances, and the number of its transactions.
+ */
 async function examine(name: string, fs: string): Promise<[string[], number]> {
   const [file, directory] = [await snapshotFile(host, `db@${name}`), '/var/lib/examined'];
   await host.shellOk(`cp --sparse=always ${file} ${directory}.img; mkdir -p ${directory}

@@ -1,4 +1,7 @@
-/** The snapshots of a file pool under faults of their pool: real file systems and the real keeper, without an engine. */
+/**
+ * The snapshots of a file pool under faults of their pool: real file systems and the real keeper, without an
+ * engine.
+ */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -94,7 +97,10 @@ const losses = {
 
 let crashes = 0;
 
-/** Stops the file system at the fail point with this number, or after the change. Returns true if that was after it. */
+/**
+ * Stops the file system at the fail point with this number, or after the change. Returns true if that was
+ * after it.
+ */
 async function crashAt(
   base: string,
   number: number,
@@ -164,7 +170,9 @@ describe.each(['ext4', 'xfs'] as const)('a power failure in a pool on %s', (type
   );
 });
 
-/** Starts a capture that hangs, because its pool freezes after the last check. The caller must thaw the pool. */
+/**
+ * Starts a capture that hangs, because its pool freezes after the last check. The caller must thaw the pool.
+ */
 async function freezeDuringCapture(pool: string) {
   const { replica } = await createVolume(pool, 'ext4');
   host.write(replica, 'data');

@@ -1,4 +1,7 @@
-/** A project in a small pool that copies snapshots: what the provider and a rollback do before they stop a container. */
+/**
+ * A project in a small pool that copies snapshots: what the provider and a rollback do before they stop a
+ * container.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';

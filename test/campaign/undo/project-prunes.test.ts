@@ -88,7 +88,8 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
     writeFile(2);
     const update = await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
     await untilIdle();
-    // Compose has noted the ID of the pruned container, so it fails, and leaves a successor that has never run.
+    // Compose has noted the ID of the pruned container, so it fails, and leaves a successor that has never
+    // run.
     expect(update).toMatchObject({ code: 1, stdout: expect.stringContaining('No such container') as string });
     expect(await host.ok('ps', '--format', '{{.Names}}', '--filter', 'name=shop-db')).toBe('shop-db-1');
     expect(await stateOfDb()).toBe('true always');

@@ -99,7 +99,10 @@ interface Inspected {
   readonly NetworkSettings: { Networks: Record<string, { Aliases: string[] | null; IPAMConfig: unknown }> };
 }
 
-/** What `docker inspect` shows, without the IDs of containers, and without differences between null and an empty list. */
+/**
+ * What `docker inspect` shows, without the IDs of containers, and without differences between null and an
+ * empty list.
+ */
 async function inspectAll(): Promise<unknown> {
   const all = JSON.parse(await host.ok('inspect', ...(await shop.containers()).split('\n'))) as Inspected[];
   const described = all.map(({ Id, Name, Image, State, Config, HostConfig, Mounts, NetworkSettings }) => {

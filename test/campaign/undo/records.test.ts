@@ -1,4 +1,7 @@
-/** Snapshots and their records on a real host: older records, a clock that is set back, a full pool, and very many snapshots. */
+/**
+ * Snapshots and their records on a real host: older records, a clock that is set back, a full pool, and very
+ * many snapshots.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';

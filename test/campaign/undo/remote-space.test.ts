@@ -1,4 +1,7 @@
-/** The space for shared blocks is kept when another host writes to the volume, and each host lists the pools of all. */
+/**
+ * The space for shared blocks is kept when another host writes to the volume, and each host lists the pools
+ * of all.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';

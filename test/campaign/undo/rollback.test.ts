@@ -1,4 +1,6 @@
-/** Rollbacks on two hosts: containers on either one, a resize in between, kills, a reboot and a cancellation. */
+/**
+ * Rollbacks on two hosts: containers on either one, a resize in between, kills, a reboot and a cancellation.
+ */
 import { expect, test } from 'vitest';
 import type { OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';

@@ -1,4 +1,6 @@
-/** Volumes have sectors of 4,096 bytes, so their loop devices keep direct I/O when their files share blocks. */
+/**
+ * Volumes have sectors of 4,096 bytes, so their loop devices keep direct I/O when their files share blocks.
+ */
 import { basename } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import type { LabHost } from '../../support/lab.js';

@@ -1,4 +1,7 @@
-/** Retention keeps the last snapshot before a sharp drop (lib/sharp-drops.ts). So real snapshots must show such a drop. */
+/**
+ * Retention keeps the last snapshot before a sharp drop (lib/sharp-drops.ts). So real snapshots must show
+ * such a drop.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { dataBytesOf, type Snapshot } from '../../../src/dataplane/pools/snapshots.js';
 import { sharpDrops } from '../../../src/lib/sharp-drops.js';

@@ -1,4 +1,7 @@
-/** Volumes whose blocks are shared get "No space left on device" in time, and can always overwrite what they have. */
+/**
+ * Volumes whose blocks are shared get "No space left on device" in time, and can always overwrite what they
+ * have.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { killAndWait } from '../../support/crash.js';

@@ -13,7 +13,10 @@ export interface TwoHosts {
   readonly other: LabHost;
 }
 
-/** Starts the hosts before the first test, and removes containers and volumes after each one. Call it at the top of a test file. */
+/**
+ * Starts the hosts before the first test, and removes containers and volumes after each one. Call it at the
+ * top of a test file.
+ */
 export function useTwoHosts(name: string, onStarted: (hosts: TwoHosts) => void): void {
   let cluster: Cluster;
   let storing: LabHost;

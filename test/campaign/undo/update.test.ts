@@ -1,4 +1,7 @@
-/** An update changes the tables of a real PostgreSQL and breaks the application. The commands of docs/undo.md alone undo it. */
+/**
+ * An update changes the tables of a real PostgreSQL and breaks the application. The commands of docs/undo.md
+ * alone undo it.
+ */
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';

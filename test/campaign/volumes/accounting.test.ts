@@ -27,7 +27,10 @@ import {
 } from '../../support/product.js';
 import { startSlowDriver } from '../../support/slow-driver.js';
 
-/** After a restart of the engine, the plugin checks a volume 1 s after each unmount. So a check begins in this time. */
+/**
+ * After a restart of the engine, the plugin checks a volume 1 s after each unmount. So a check begins in this
+ * time.
+ */
 const CHECKED_MS = 2000;
 
 let host: LabHost;
@@ -52,8 +55,8 @@ function readMountCounts(): Record<string, number> {
 const mountsHere = async (volume: string): Promise<number> => (await statusOf(host, volume)).mountsHere;
 
 /**
- * Waits until the volume is neither mounted nor attached. If a count is too high, the plugin's timer corrects it when no
- * container is left.
+ * Waits until the volume is neither mounted nor attached. If a count is too high, the plugin's timer corrects
+ * it when no container is left.
  */
 function expectNothingMounted(volume: string): Promise<true> {
   return waitFor(
@@ -174,8 +177,9 @@ describe('on an engine without live-restore', () => {
           async () => (await inside(host, 'service', 'cat /data/kept')) === 'kept',
           { ignoreErrors: true },
         );
-      // After a kill, the engine mounts again with the same mount ID but without an unmount before. The plugin corrects this
-      // count later. After each orderly start, the mount has another ID. The container `once` does not restart.
+      // After a kill, the engine mounts again with the same mount ID but without an unmount before. The
+      // plugin corrects this count later. After each orderly start, the mount has another ID. The container
+      // `once` does not restart.
       const expectCountedOnce = (): Promise<true> =>
         waitFor(
           'the mount of the service is counted once',

@@ -1,4 +1,6 @@
-/** Data that returned after its record is gone would stay for ever, because the plugin only reports such data. */
+/**
+ * Data that returned after its record is gone would stay for ever, because the plugin only reports such data.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebsOk, withCli } from '../../support/cli.js';
 import type { LabHost } from '../../support/lab.js';

@@ -1,6 +1,6 @@
 /**
- * Direct access: on the host that stores a volume, containers use it through the kernel alone, without target, initiator, etcd
- * or plugin.
+ * Direct access: on the host that stores a volume, containers use it through the kernel alone, without
+ * target, initiator, etcd or plugin.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';

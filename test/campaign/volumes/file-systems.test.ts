@@ -101,8 +101,8 @@ test('an ext4 file system with recorded errors is checked before its next mount'
   const state = async () =>
     /^Filesystem state: +(.*)$/m.exec(await execOk('dumpe2fs', ['-h', file]))?.[1] ?? '';
   await waitUntilDetached();
-  // s_state 2 means that the kernel has found errors. The kernel would still mount such a file system, and would not reset the
-  // state.
+  // s_state 2 means that the kernel has found errors. The kernel would still mount such a file system, and
+  // would not reset the state.
   await execOk('debugfs', ['-w', '-R', 'ssv state 2', file]);
   expect(await state()).toBe('not clean with errors');
   expect(await runOn(host, 'noted', 'cat /data/kept')).toBe('kept');

@@ -46,8 +46,9 @@ async function createWithData(name: string, access = 'auto'): Promise<string> {
 }
 
 /**
- * Runs a docker command for a data-plane container. Retries it, because after an earlier command the engine can report the
- * container as exited although it runs, until the plugin repairs this (taken-for-ended.test.ts).
+ * Runs a docker command for a data-plane container. Retries it, because after an earlier command the engine
+ * can report the container as exited although it runs, until the plugin repairs this
+ * (taken-for-ended.test.ts).
  */
 async function runOnRole(...command: string[]): Promise<void> {
   await waitFor(
@@ -258,7 +259,8 @@ async function preloadClock(): Promise<void> {
   mkdirSync(join(folder, 'rootfs/opt'), { recursive: true });
   copyFileSync(library.stdout.trim(), join(folder, 'rootfs/opt/libfaketime.so.1'));
   writeFileSync(join(folder, 'rootfs/etc/faketimerc'), '+0\n');
-  // With live-restore a plugin keeps running, with its old environment, while the engine restarts. So it must be disabled.
+  // With live-restore a plugin keeps running, with its old environment, while the engine restarts. So it must
+  // be disabled.
   await disablePlugin(host);
   await host.stopEngine();
   const config = JSON.parse(readFileSync(join(folder, 'config.json'), 'utf8')) as {

@@ -1,4 +1,7 @@
-/** A mount hides the backing files of volumes while containers on two hosts write. The tests print how long the writes went on. */
+/**
+ * A mount hides the backing files of volumes while containers on two hosts write. The tests print how long
+ * the writes went on.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
@@ -212,7 +215,9 @@ test('a copy over the whole state directory ends the writes too', async () => {
   for (const writer of writers) await expectNoLoss(writer);
 });
 
-/** Runs the commands of a page that follow this text, while Docker is stopped. `/mnt/disk` is the other disk. */
+/**
+ * Runs the commands of a page that follow this text, while Docker is stopped. `/mnt/disk` is the other disk.
+ */
 async function followSteps(page: string, text: string): Promise<void> {
   const below = readFileSync(join(repository, 'docs', page), 'utf8').split(text)[1] ?? '';
   const [, steps = 'false'] =

@@ -25,8 +25,8 @@ let before: Traces;
 
 beforeAll(async () => {
   host = await startProductHost({ name: 'life' }, NO_TRASH);
-  // The first volume creates what all volumes share (image, etcd), so `before` contains it. Later volumes must leave nothing
-  // else behind.
+  // The first volume creates what all volumes share (image, etcd), so `before` contains it. Later volumes
+  // must leave nothing else behind.
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   before = await tracesOf(host);

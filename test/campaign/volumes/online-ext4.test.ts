@@ -1,6 +1,7 @@
 /**
- * Grows a mounted ext4 with the program of the grower's container. That needs CAP_SYS_RESOURCE, which a test machine may lack, so it
- * runs in a kernel of its own: User-Mode Linux, with the files of this machine as its read-only root.
+ * Grows a mounted ext4 with the program of the grower's container. That needs CAP_SYS_RESOURCE, which a test
+ * machine may lack, so it runs in a kernel of its own: User-Mode Linux, with the files of this machine as its
+ * read-only root.
  */
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

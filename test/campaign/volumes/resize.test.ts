@@ -1,4 +1,7 @@
-/** Resize and autogrow on real hosts: each file system, on the host with the data and on another one, in use and not. */
+/**
+ * Resize and autogrow on real hosts: each file system, on the host with the data and on another one, in use
+ * and not.
+ */
 import { statSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';

@@ -93,7 +93,9 @@ function expectNoSecret(where: string, text: string): void {
   expect(found, where).toEqual([]);
 }
 
-/** Perl: prints arguments and environment of all processes, including short-lived ones, until it is stopped. */
+/**
+ * Perl: prints arguments and environment of all processes, including short-lived ones, until it is stopped.
+ */
 const watchProcesses = `
   my %seen; $| = 1; print "watching\\n";
   while (1) {
@@ -174,8 +176,8 @@ async function rawRecords(prefix: string): Promise<string> {
 }
 
 /**
- * Checks that the registrator writes no secrets. It first waits for a known text in each directory, because a search in empty
- * data would always succeed.
+ * Checks that the registrator writes no secrets. It first waits for a known text in each directory, because a
+ * search in empty data would always succeed.
  */
 async function expectNoSecretRegistered(): Promise<void> {
   const { iqn } = await statusOf(host, 'ext');
@@ -203,7 +205,8 @@ async function expectNoSecretRegistered(): Promise<void> {
 }
 
 /**
- * Replaces the file system of a volume that is not mounted. `make` is a script that creates its content in the folder `image`.
+ * Replaces the file system of a volume that is not mounted. `make` is a script that creates its content in
+ * the folder `image`.
  */
 const replaceFileSystem = ({ id }: Status, make: string) =>
   host.shellOk(
@@ -366,8 +369,8 @@ function admittedTo({ id }: Status): Account | undefined {
 }
 
 /**
- * Tries to open the LUN with this account, like an attacker. `accepted`: the target accepts the account, but refuses a second process
- * that uses it.
+ * Tries to open the LUN with this account, like an attacker. `accepted`: the target accepts the account, but
+ * refuses a second process that uses it.
  */
 async function open(
   status: Status,
@@ -526,7 +529,10 @@ interface Inspected {
   }[];
 }
 
-/** Lists all mounts of a container, whichever way they were configured. Mounts other than binds show their type. */
+/**
+ * Lists all mounts of a container, whichever way they were configured. Mounts other than binds show their
+ * type.
+ */
 const bindsOf = ({ Mounts, HostConfig }: Inspected) =>
   [
     ...Mounts.map(

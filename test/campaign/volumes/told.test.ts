@@ -28,8 +28,8 @@ afterAll(async () => {
 });
 
 /**
- * Runs a command in a new container with the volume at this directory. `command` begins with the image, or with options before
- * it.
+ * Runs a command in a new container with the volume at this directory. `command` begins with the image, or
+ * with options before it.
  */
 function runAt(volume: string, directory: string, ...command: string[]): Promise<string> {
   const run = ['run', '--rm', '--network', 'none', '-v', `${volume}:${directory}`];

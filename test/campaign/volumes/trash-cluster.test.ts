@@ -1,4 +1,7 @@
-/** The trash in the life of a cluster. The tests depend on each other. `home` stores the volumes, and `first` runs etcd. */
+/**
+ * The trash in the life of a cluster. The tests depend on each other. `home` stores the volumes, and `first`
+ * runs etcd.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { openebs, withCli } from '../../support/cli.js';

@@ -43,7 +43,10 @@ async function fillTrash(pool: string, size: string, ...names: string[]): Promis
   expect(await deletedNames(host)).toEqual(names.toReversed());
 }
 
-/** Prints how many bytes of the volume may wait in memory. A purge lowers that below 1 MiB, to slow the writers down. */
+/**
+ * Prints how many bytes of the volume may wait in memory. A purge lowers that below 1 MiB, to slow the
+ * writers down.
+ */
 const UNWRITTEN_LIMIT = `cat /sys/dev/block/$(grep ' /data ' /proc/self/mountinfo | cut -d' ' -f3)/bdi/max_bytes`;
 
 const write = (mib: number) => `dd if=/dev/zero of=/data/big bs=1M count=${String(mib)} conv=fsync`;

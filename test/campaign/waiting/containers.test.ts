@@ -1,4 +1,7 @@
-/** Containers whose start fails because their data is unavailable: the plugin starts the right ones, and `status` names them. */
+/**
+ * Containers whose start fails because their data is unavailable: the plugin starts the right ones, and
+ * `status` names them.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, untilStatus, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
@@ -184,7 +187,8 @@ test('a container waits for the disk of its pool, but is not started on a new vo
   await waitFor('the host has reported the loss', forget, LONG);
   const held = /does not start it: its volume lost was removed/;
   await untilNamed(uses, { kept: /waits for volume kept/, lost: held });
-  // The other host has lost its connection to etcd at the reboot. Docker sends no create for a volume that it still lists.
+  // The other host has lost its connection to etcd at the reboot. Docker sends no create for a volume that it
+  // still lists.
   const isGone = async () => !(await stores.ok('volume', 'ls', '-q')).includes('lost');
   await waitFor('the other host knows of the removal', isGone);
   await uses.shellOk(`mount ${disk} ${pool}`);

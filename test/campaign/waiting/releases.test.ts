@@ -1,4 +1,7 @@
-/** Nobody waits longer for a volume than its last user needs it: after lost unmounts, slow unmounts and killed targets. */
+/**
+ * Nobody waits longer for a volume than its last user needs it: after lost unmounts, slow unmounts and killed
+ * targets.
+ */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { waitFor } from '../../support/exec.js';

@@ -5,7 +5,10 @@ import { request } from '../wire.js';
 const times = <T>(count: number, make: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, index) => make(index));
 
-/** Sends a call without its last `cutBytes`, then closes the connection. Returns whether the driver answered before that. */
+/**
+ * Sends a call without its last `cutBytes`, then closes the connection. Returns whether the driver answered
+ * before that.
+ */
 async function callAndDisconnect(
   trial: Trial,
   method: Method,

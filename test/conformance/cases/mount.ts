@@ -12,7 +12,8 @@ const cases: Omit<Case, 'needs'>[] = [
       must(mountpoint.startsWith('/'), `the mountpoint is ${mountpoint}`);
       const path = ok(await trial.call('Path', { Name: name })).json['Mountpoint'];
       const { Mountpoint: got } = await trial.get(name);
-      // Docker only shows the path of Get to users. So a managed plugin may return the path on the host there.
+      // Docker only shows the path of Get to users. So a managed plugin may return the path on the host
+      // there.
       const isOnHost = typeof got === 'string' && got.includes('/propagated-mount/');
       for (const seen of isOnHost ? [path] : [path, got])
         must(

@@ -1,6 +1,7 @@
 /**
- * Cases for an outage of the driver's backend. If Get answers anything except the volume, Docker believes that the volume does
- * not exist, and forgets its labels, options and containers. So the driver must still return the volumes that it knows.
+ * Cases for an outage of the driver's backend. If Get answers anything except the volume, Docker believes
+ * that the volume does not exist, and forgets its labels, options and containers. So the driver must still
+ * return the volumes that it knows.
  */
 import type { Case, Group } from '../case.js';
 import { eventually, failed, must, ok, type Trial } from '../trial.js';

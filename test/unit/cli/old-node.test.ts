@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest';
 import { bundleCommand, COMMAND_ENTRY } from '../../../plugin/release/command-bundle.js';
 
-/** The script `docker-openebs` runs on the Node 20 of a host, but the types and the tests have a newer one. */
+/**
+ * The script `docker-openebs` runs on the Node 20 of a host, but the types and the tests have a newer one.
+ */
 const NEWER_THAN_NODE_20 =
   /\b(Map\.groupBy|Object\.groupBy|Promise\.withResolvers|Promise\.try|Array\.fromAsync)[(<]/;
 

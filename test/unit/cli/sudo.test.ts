@@ -35,7 +35,9 @@ it('does not suggest sudo if docker uses another host, because sudo would act on
   expect(await runAsUser(['cluster', 'leave'], { DOCKER_HOST: 'ssh://far' })).not.toContain('sudo');
 });
 
-/** Records the requests. Its answers have a volume and a usable etcd, because some requests depend on those. */
+/**
+ * Records the requests. Its answers have a volume and a usable etcd, because some requests depend on those.
+ */
 function recorder(sent: string[]): AdminClient {
   const known = { volumes: [{ name: 'db', status: {} }], etcd: { usable: true } };
   const answer = new Proxy(known, { get: (_, name): unknown => Reflect.get(known, name) ?? [] });

@@ -19,7 +19,10 @@ afterEach(() => {
   hookFailPoints(null);
 });
 
-/** Stops for ever at the n-th fail point, like a process that dies there. @returns whether it reached that point */
+/**
+ * Stops for ever at the n-th fail point, like a process that dies there. @returns whether it reached that
+ * point
+ */
 async function diesAt(at: number, operation: () => Promise<unknown>): Promise<boolean> {
   const { promise: died, resolve } = Promise.withResolvers<boolean>();
   let left = at;
@@ -90,8 +93,8 @@ describe('a first start that dies at any fail point', () => {
         rmSync(root, { recursive: true });
       }
     }
-    // A start writes eight certificate files and two versions of the identity, with a fail point before and after each. The
-    // last run does not die.
+    // A start writes eight certificate files and two versions of the identity, with a fail point before and
+    // after each. The last run does not die.
     expect(points).toBeGreaterThan(20);
   });
 });

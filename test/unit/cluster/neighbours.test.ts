@@ -1,4 +1,6 @@
-/** Tests how a host checks the ports and clocks of other hosts, with real ports on loopback and a real link. */
+/**
+ * Tests how a host checks the ports and clocks of other hosts, with real ports on loopback and a real link.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -32,7 +34,10 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** First port of the latest host. Each host needs three ports in a row, and each test process starts at another port. */
+/**
+ * First port of the latest host. Each host needs three ports in a row, and each test process starts at
+ * another port.
+ */
 let next = 21_000 + (process.pid % 300) * 30;
 
 function listen(port: number): Promise<void> {

@@ -1,4 +1,7 @@
-/** Takes a whole cluster down: the decision, the part of each host with crashes at any point, and the restart of the cluster. */
+/**
+ * Takes a whole cluster down: the decision, the part of each host with crashes at any point, and the restart
+ * of the cluster.
+ */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -376,7 +379,10 @@ describe("a host's part of the teardown", () => {
   });
 });
 
-/** Simulates the next start of the plugin: it finishes the teardown and disables itself, and the engine ends the process. */
+/**
+ * Simulates the next start of the plugin: it finishes the teardown and disables itself, and the engine ends
+ * the process.
+ */
 async function finish(paths: HostPaths, node: string, names: string[]): Promise<void> {
   const ends = new AbortController();
   let refusals = 1;

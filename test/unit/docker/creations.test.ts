@@ -17,7 +17,10 @@ let fake: FakeEngine;
 /** Whether the engine has the container, and what it did, in order. */
 let exists: boolean;
 let did: string[];
-/** Creations that the engine has begun. Calling one of these functions finishes it, even if the client has disconnected. */
+/**
+ * Creations that the engine has begun. Calling one of these functions finishes it, even if the client has
+ * disconnected.
+ */
 let begun: (() => void)[];
 
 function answer(response: ServerResponse, status: number, body: object): void {

@@ -42,7 +42,10 @@ interface Planted {
   readonly defaults?: object | null;
 }
 
-/** Adds an image with this ID to the engine, and gives it the name of the plugin's image, as `docker tag` does. */
+/**
+ * Adds an image with this ID to the engine, and gives it the name of the plugin's image, as `docker tag`
+ * does.
+ */
 function addImage(id: string, { layers = ['sha256:aa'], defaults = {} }: Planted = {}): void {
   const Config = defaults && { ...config, ...defaults };
   const answer = JSON.stringify({ Id: id, RootFS: { Layers: layers }, Config });

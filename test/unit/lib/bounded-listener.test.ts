@@ -20,7 +20,10 @@ afterEach(() => {
 
 const portOf = (server: Server) => (server.address() as AddressInfo).port;
 
-/** Returns a function that tells how many connections the server has accepted, once it has taken all that it wants. */
+/**
+ * Returns a function that tells how many connections the server has accepted, once it has taken all that it
+ * wants.
+ */
 function countAccepts(server: Server): () => Promise<number> {
   let count = 0;
   server.on('connection', () => (count += 1));

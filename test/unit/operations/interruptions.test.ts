@@ -1,6 +1,6 @@
 /**
- * Interrupts every kind of operation in every way, at each of its fail points. Afterwards the containers that ran
- * before run again, once, and never on incomplete data, and nothing stays reserved.
+ * Interrupts every kind of operation in every way, at each of its fail points. Afterwards the containers that
+ * ran before run again, once, and never on incomplete data, and nothing stays reserved.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { existsSync, globSync, mkdtempSync, rmSync } from 'node:fs';
@@ -62,8 +62,8 @@ const POLL_MS = 15;
 const TIMEOUT_SECONDS = 20;
 
 /**
- * Runs the operation once. The fault strikes at each fail point that is not among the visited ones, until it has
- * canceled the operation. So few runs cover all points.
+ * Runs the operation once. The fault strikes at each fail point that is not among the visited ones, until it
+ * has canceled the operation. So few runs cover all points.
  * @returns true if the operation has succeeded, and so has passed all of its points
  */
 async function interrupt(row: Row, { cancels, ends, prunes }: Fault, visited: Set<string>): Promise<boolean> {
@@ -120,7 +120,10 @@ async function cancel({ kind }: Row, scene: Scene): Promise<boolean> {
   }
 }
 
-/** The engine forgets its events, and starts the containers with a restart policy as soon as the plugin listens. */
+/**
+ * The engine forgets its events, and starts the containers with a restart policy as soon as the plugin
+ * listens.
+ */
 async function reboot(victim: SceneHost): Promise<void> {
   const { directory, engine, plane } = victim.host;
   for (const container of engine.containers.values()) container.isRunning = false;

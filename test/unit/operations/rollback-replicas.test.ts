@@ -1,4 +1,7 @@
-/** The host with the data changes nothing unless shared state says now that the rollback has the volume for itself. */
+/**
+ * The host with the data changes nothing unless shared state says now that the rollback has the volume for
+ * itself.
+ */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { OwnEvents } from '../../../src/docker/own-events.js';
 import { RollbackReplicas } from '../../../src/operations/rollback-replicas.js';

@@ -86,7 +86,9 @@ function begin(work: Work): Promise<OperationRecord> {
   return plugin.operations.begin(ctx, kind, request);
 }
 
-/** Suspends `web` and `db` without their restart policies, does something, and leaves the rest to the runner. */
+/**
+ * Suspends `web` and `db` without their restart policies, does something, and leaves the rest to the runner.
+ */
 async function beginSuspension(act: () => unknown, danger?: string): Promise<OperationRecord> {
   const both = await save('web', 'db');
   return begin(async (containers, caller) => {

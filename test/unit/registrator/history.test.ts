@@ -1,6 +1,7 @@
 /**
- * Runs random histories of one to three hosts on one shared state, and compares the result with a simple model. Containers,
- * volumes and policies change, events come late or get lost, and registrators stop, crash and restart.
+ * Runs random histories of one to three hosts on one shared state, and compares the result with a simple
+ * model. Containers, volumes and policies change, events come late or get lost, and registrators stop, crash
+ * and restart.
  *
  * HISTORY_SEED=N repeats one history, HISTORY_RUNS=N sets the number of histories.
  */

@@ -1,4 +1,7 @@
-/** Whole registrators of several hosts with one shared state in memory: replicas, problems, and the file for Traefik. */
+/**
+ * Whole registrators of several hosts with one shared state in memory: replicas, problems, and the file for
+ * Traefik.
+ */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

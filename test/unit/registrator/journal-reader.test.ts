@@ -159,8 +159,8 @@ describe('readJournal', () => {
       await read({ node: 'a', ...query });
       return state.ranges.slice(before);
     };
-    // The range is the last 70 minutes and, because clocks can be ahead, the next hour: about 8000 seconds. Each read covers at
-    // least 1000.
+    // The range is the last 70 minutes and, because clocks can be ahead, the next hour: about 8000 seconds.
+    // Each read covers at least 1000.
     expect((await listed({ sinceNano: now - (hour * 7n) / 6n })).length).toBeLessThan(10);
     const all = await listed({});
     expect(all.length).toBeLessThan(60);

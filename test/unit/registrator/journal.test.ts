@@ -175,7 +175,8 @@ test('keeps the newest records up to the limit, and reads the keys only once', a
   expect((await stored(state)).map(({ timeNano }) => timeNano)).toEqual(
     all.slice(-50).map(({ timeNano }) => timeNano),
   );
-  expect(state.ranges.filter((prefix) => prefix === keys.eventsOf(node))).toHaveLength(2); // one of them by this test
+  // One of them by this test.
+  expect(state.ranges.filter((prefix) => prefix === keys.eventsOf(node))).toHaveLength(2);
   expect(journal.stats().records).toBe(50);
 });
 

@@ -1,4 +1,7 @@
-/** A restarted registrator keeps the registrations of the previous process until it knows which ones are unwanted. */
+/**
+ * A restarted registrator keeps the registrations of the previous process until it knows which ones are
+ * unwanted.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -51,7 +54,10 @@ const policy = (name: string, content: string) => {
   writeFileSync(join(directory, name), content);
 };
 
-/** @param late delays the policies in shared state until it resolves. The registrator soon stops waiting for them */
+/**
+ * @param late delays the policies in shared state until it resolves. The registrator soon stops waiting for
+ * them
+ */
 async function start({
   leaseMs = TTL_MS,
   late,

@@ -63,7 +63,10 @@ async function pointsOf(operation: Operation): Promise<FailPoint[]> {
   }
 }
 
-/** Kills the process at its n-th fail point from now. Resolves when it has died, or when the operation ended before that. */
+/**
+ * Kills the process at its n-th fail point from now. Resolves when it has died, or when the operation ended
+ * before that.
+ */
 async function runUntilDeath(
   process: VolumeProcess,
   operation: Operation,
@@ -92,7 +95,8 @@ const isSentOnce = (operation: Operation) => operation === 'unmount' || operatio
 const idOf = async (process: VolumeProcess) => (await process.service.get(ctx, 'db')).status.id;
 
 /**
- * Runs all operations while the process dies at the given points. Retries each operation until it succeeds, except unmounts.
+ * Runs all operations while the process dies at the given points. Retries each operation until it succeeds,
+ * except unmounts.
  */
 async function live(deaths: ReadonlyMap<Operation, readonly number[]>): Promise<void> {
   let process = await host.start();
@@ -157,8 +161,8 @@ describe.each(accessModes)('a process that dies (access: %s)', (mode) => {
         await live(new Map([[operation, [at]]])).catch((reason: unknown) => {
           throw new Error(`killed ${point} (the ${String(at)}th of ${operation})`, { cause: reason });
         });
-        // A file operation of the dead process may finish after the next process has cleaned up. A later process then removes
-        // the file. The running process may also be replacing its cache at this moment.
+        // A file operation of the dead process may finish after the next process has cleaned up. A later
+        // process then removes the file. The running process may also be replacing its cache at this moment.
         await host.start();
         await eventually(async () => {
           if (host.leftFiles().length > 0) await host.start();

@@ -1,4 +1,7 @@
-/** How a host brings a volume to a larger size that the records ask for: with crashes, a full pool and older records. */
+/**
+ * How a host brings a volume to a larger size that the records ask for: with crashes, a full pool and older
+ * records.
+ */
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { AccessMode, FileSystem } from '../../../src/config/values.js';
 import { FailedGrowthError } from '../../../src/dataplane/file-systems/ext4.js';

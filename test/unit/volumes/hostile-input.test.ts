@@ -1,4 +1,7 @@
-/** Accepted input of users and records cannot break out of its context: a path, an argument, a list item or a line. */
+/**
+ * Accepted input of users and records cannot break out of its context: a path, an argument, a list item or a
+ * line.
+ */
 import path from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';

@@ -1,6 +1,6 @@
 /**
- * Runs plans in a small model of one volume, the host that stores it and a second host. After any sequence of events and
- * interruptions, the plans reach the requested state, and no step causes damage on the way.
+ * Runs plans in a small model of one volume, the host that stores it and a second host. After any sequence of
+ * events and interruptions, the plans reach the requested state, and no step causes damage on the way.
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -249,7 +249,9 @@ function newLocal(): Local {
   return { mounted: false, initiator: null, mount: null, detachable: true };
 }
 
-/** Plans and executes until the plan is empty, or until `maxSteps` steps are done: then it was interrupted. */
+/**
+ * Plans and executes until the plan is empty, or until `maxSteps` steps are done: then it was interrupted.
+ */
 function converge(world: World, node: Node, maxSteps = Infinity): 'done' | 'interrupted' | 'refused' {
   let left = maxSteps;
   for (let round = 0; round < 20; round++) {
@@ -290,7 +292,10 @@ const events = {
   killTarget(world: World) {
     if (world.target) world.target.up = false;
   },
-  /** The host with the data loses power: its containers end, and writes that the other host considers saved may be lost. */
+  /**
+   * The host with the data loses power: its containers end, and writes that the other host considers saved
+   * may be lost.
+   */
   losePower(world: World) {
     Object.assign(world.at.host, newLocal());
     if (!world.target) return;

@@ -1,4 +1,7 @@
-/** Files and devices that are not those of the volume any more: somebody replaced or restored them, or the kernel reused a name. */
+/**
+ * Files and devices that are not those of the volume any more: somebody replaced or restored them, or the
+ * kernel reused a name.
+ */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { AccessMode } from '../../../src/config/values.js';
 import { AppError } from '../../../src/errors.js';

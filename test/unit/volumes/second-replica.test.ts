@@ -1,4 +1,7 @@
-/** A volume with a replica on each of two hosts, as a move leaves it between its steps. The test writes the records itself. */
+/**
+ * A volume with a replica on each of two hosts, as a move leaves it between its steps. The test writes the
+ * records itself.
+ */
 import { beforeEach, expect, it } from 'vitest';
 import { rejectIfNodeInUse } from '../../../src/cluster/requests/nodes.js';
 import { keys } from '../../../src/cluster/state/keys.js';
@@ -24,7 +27,10 @@ beforeEach(async () => {
   cluster.hosts.two.plane.world.backing.set(volume.id, first.sizeBytes);
 });
 
-/** Records the replicas, and the target on the host of the active one. Then each host checks its volumes and its trash. */
+/**
+ * Records the replicas, and the target on the host of the active one. Then each host checks its volumes and
+ * its trash.
+ */
 async function record(...replicas: [ReplicaRecord, ...ReplicaRecord[]]): Promise<void> {
   const target = newTargetRecord(volume, { node: replicas[0].node!, address: '127.0.0.1', port: 51_100 });
   const then = [

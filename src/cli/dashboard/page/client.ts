@@ -7,7 +7,10 @@ const NO_SERVER =
 /** Longer than the server waits for the plugin. */
 const TIMEOUT_MS = 130_000;
 
-/** Moves the secret out of the address, where a screenshot would show it. The storage belongs to this port alone. */
+/**
+ * Moves the secret out of the address, where a screenshot would show it. The storage belongs to this port
+ * alone.
+ */
 export function keepSecret(): void {
   if (!location.hash.startsWith(SECRET)) return;
   localStorage.setItem('secret', location.hash.slice(SECRET.length));

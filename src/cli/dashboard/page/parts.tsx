@@ -127,7 +127,8 @@ export function Command({ words }: { words: readonly string[] }): VNode {
 }
 
 /**
- * Quotes a word for a shell. A name can come from the label of an image, and root pastes the command, so this replaces each character that could break out of the quotes.
+ * Quotes a word for a shell. A name can come from the label of an image, and root pastes the command, so this
+ * replaces each character that could break out of the quotes.
  */
 function forShell(word: string): string {
   return /^[\w@=:,./-]+$/.test(word) ? word : `'${word.replaceAll(/['\\\p{C}]/gu, '?')}'`;

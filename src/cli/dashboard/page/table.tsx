@@ -1,4 +1,7 @@
-/** A table that can be searched and sorted. It shows one page of rows, so its speed does not depend on their number. */
+/**
+ * A table that can be searched and sorted. It shows one page of rows, so its speed does not depend on their
+ * number.
+ */
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 

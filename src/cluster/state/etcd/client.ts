@@ -1,19 +1,20 @@
 /**
- * Creates the etcd3 clients. The plugin uses this npm package only for its protocol definitions and its channels. Measurements
- * showed that its other features do not fit, so they are disabled or replaced here:
+ * Creates the etcd3 clients. The plugin uses this npm package only for its protocol definitions and its
+ * channels. Measurements showed that its other features do not fit, so they are disabled or replaced here:
  *
- * - It retries writes, and its circuit breaker also blocks reads. Here, its retry policy does nothing: this client retries by
- *   itself, and distinguishes reads from writes. member-selector.ts replaces the circuit breaker, and avoids members that do not serve
- *   requests.
- * - It has no deadlines. Each call gets one from gRPC and a second one from our own timer, because a call can hang before it
- *   reaches gRPC.
- * - Its password login leaks a channel per login, can hang for ever, and loops without a pause if a token has expired. So this
- *   client gets the token itself, adds it to each call, and hides etcd's text for "expired" from etcd3.
- * - It does not require a leader, so a member without connection to the majority would keep a watch open that never reports
- *   anything. `hasleader` makes such a member end streams and refuse calls.
+ * - It retries writes, and its circuit breaker also blocks reads. Here, its retry policy does nothing: this
+ *   client retries by itself, and distinguishes reads from writes. member-selector.ts replaces the circuit
+ *   breaker, and avoids members that do not serve requests.
+ * - It has no deadlines. Each call gets one from gRPC and a second one from our own timer, because a call can
+ *   hang before it reaches gRPC.
+ * - Its password login leaks a channel per login, can hang for ever, and loops without a pause if a token has
+ *   expired. So this client gets the token itself, adds it to each call, and hides etcd's text for "expired"
+ *   from etcd3.
+ * - It does not require a leader, so a member without connection to the majority would keep a watch open that
+ *   never reports anything. `hasleader` makes such a member end streams and refuse calls.
  *
- * The client connects at the first call, so creating a State neither waits nor throws. Clients do not share connections (gRPC's
- * sub-channels), so each client can close a dead one without disturbing the others.
+ * The client connects at the first call, so creating a State neither waits nor throws. Clients do not share
+ * connections (gRPC's sub-channels), so each client can close a dead one without disturbing the others.
  */
 import { Etcd3, type IOptions, type KVClient } from 'etcd3';
 import type { Ctx } from '../../../context.js';
@@ -42,7 +43,8 @@ export interface EtcdOptions {
     readonly username: string;
     readonly password: string;
     /**
-     * Reads the password before each login, because users can change it. If that fails, the client uses `password`.
+     * Reads the password before each login, because users can change it. If that fails, the client uses
+     * `password`.
      */
     readonly reread?: () => Promise<string | undefined>;
   };
@@ -60,8 +62,8 @@ type InterceptedCall = Interceptor extends (...args: never[]) => infer Call ? Ca
 const shareOfOneTry = 0.4;
 const shortestTryMs = 500;
 /**
- * Our own timer ends this much later than gRPC's deadline, so that gRPC's error arrives first: it names the member that did not
- * answer.
+ * Our own timer ends this much later than gRPC's deadline, so that gRPC's error arrives first: it names the
+ * member that did not answer.
  */
 const LATE_MS = 100;
 const CLOSE_DELAY_MS = 2000;
@@ -143,8 +145,8 @@ export class EtcdClient {
   }
 
   /**
-   * Uses other members from now on. Calls to the former ones have 2 s to finish; open streams stay until their member ends
-   * them.
+   * Uses other members from now on. Calls to the former ones have 2 s to finish; open streams stay until
+   * their member ends them.
    */
   moveTo(endpoints: readonly string[]): void {
     const now = [...endpoints].sort().join();
@@ -246,7 +248,10 @@ export class EtcdClient {
   }
 }
 
-/** Chooses which error of two tries to report. The budget often cuts the last try short, and then the earlier error says more. */
+/**
+ * Chooses which error of two tries to report. The budget often cuts the last try short, and then the earlier
+ * error says more.
+ */
 export function mostInformative(before: AppError | undefined, now: AppError): AppError {
   return before !== undefined && now.code === 'deadline_exceeded' ? before : now;
 }

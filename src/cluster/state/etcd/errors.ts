@@ -30,11 +30,17 @@ interface Rule {
   readonly outcome?: CallOutcome;
   /** Default: `unavailable`. */
   readonly code?: ErrorCode;
-  /** Comes after "etcd at <endpoints>". CAUSE is replaced with the text of the error, and USER with the user name. */
+  /**
+   * Comes after "etcd at <endpoints>". CAUSE is replaced with the text of the error, and USER with the user
+   * name.
+   */
   readonly say: string;
 }
 
-/** Replaces etcd's text for an expired token, because etcd3 logs in again in an endless loop when it sees that text. */
+/**
+ * Replaces etcd's text for an expired token, because etcd3 logs in again in an endless loop when it sees that
+ * text.
+ */
 export const expiredToken = 'the login token is no longer valid';
 
 const PERMISSION_DENIED = /permission denied/i;

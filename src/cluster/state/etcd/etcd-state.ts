@@ -21,8 +21,8 @@ export interface EtcdStateOptions extends EtcdOptions {
 export interface EtcdState extends State {
   readonly members: Pick<EtcdMembers, keyof EtcdMembers>;
   /**
-   * Lists the entries below a prefix, except those below another one, as they were at one moment. Unlike `range`, it has no
-   * limit for their size, because it reads them in pages.
+   * Lists the entries below a prefix, except those below another one, as they were at one moment. Unlike
+   * `range`, it has no limit for their size, because it reads them in pages.
    */
   rangeInPages(ctx: Ctx, prefix: string, except: string): Promise<StateSnapshot>;
   /** Connects to these endpoints from now on. */
@@ -36,8 +36,8 @@ const CALL_TIMEOUT_MS = 5_000;
 const PAGE_ENTRIES = 500;
 
 /**
- * Shared state in etcd. Creating it neither connects nor throws. If the settings are wrong or etcd does not answer, the first
- * call throws an AppError that names the endpoints.
+ * Shared state in etcd. Creating it neither connects nor throws. If the settings are wrong or etcd does not
+ * answer, the first call throws an AppError that names the endpoints.
  */
 export function createEtcdState(options: EtcdStateOptions): EtcdState {
   const { log, callTimeoutMs = CALL_TIMEOUT_MS } = options;
@@ -140,7 +140,10 @@ async function rangeInPages(
 /** Others can overwrite a key many times while this process waits for an answer. */
 const versionsToSearch = 500;
 
-/** Sends a transaction, with retries. If an answer is lost, it reads the keys back to find out whether etcd has carried it out. */
+/**
+ * Sends a transaction, with retries. If an answer is lost, it reads the keys back to find out whether etcd
+ * has carried it out.
+ */
 export async function transact(
   client: EtcdClient,
   ctx: Ctx,
@@ -157,11 +160,13 @@ export async function transact(
    * Call it if the outcome of an attempt is unknown. Returns undefined if the transaction can be sent again.
    */
   const resolveOutcome = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
-    // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its own.
+    // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its
+    // own.
     if (budget.spent()) throw unknownOutcome(error);
     const result = await lookUp(client, budget, transaction);
     if (result) return result;
-    // etcd has answered this attempt, so it can no longer take effect. An earlier attempt still can, which `failure` checks.
+    // etcd has answered this attempt, so it can no longer take effect. An earlier attempt still can, which
+    // `failure` checks.
     if (isFull) throw failure(error);
     if (!mayBeSentTwice(transaction))
       throw withUnknownOutcome(error, 'etcd has not saved this write yet, but can still save it');
@@ -216,7 +221,10 @@ function unknownOutcome(error: AppError): AppError {
   return withUnknownOutcome(error, 'it is unknown whether etcd has saved this write');
 }
 
-/** Says in the message that the outcome is unknown, and replaces error codes which say that nothing was written. */
+/**
+ * Says in the message that the outcome is unknown, and replaces error codes which say that nothing was
+ * written.
+ */
 function withUnknownOutcome(error: AppError, what: string): AppError {
   const { code: original } = error;
   const code = original === 'deadline_exceeded' || original === 'canceled' ? original : 'unavailable';
@@ -266,7 +274,9 @@ function carriedOutAt(transaction: Transaction, { entries, revision }: Stored): 
   return hasDeletedAllKeys(transaction, entries) ? revision : undefined;
 }
 
-/** True if the transaction only deletes keys, all of them are absent, and its comparisons of other keys hold. */
+/**
+ * True if the transaction only deletes keys, all of them are absent, and its comparisons of other keys hold.
+ */
 function hasDeletedAllKeys(transaction: Transaction, entries: Stored['entries']): boolean {
   const deleted = new Set(transaction.then.map(operationKey));
   return (
@@ -306,7 +316,9 @@ async function searchHistory(
   return undefined;
 }
 
-/** The modRevision that the transaction compares for this key: our put can only be newer. 0: it compares none. */
+/**
+ * The modRevision that the transaction compares for this key: our put can only be newer. 0: it compares none.
+ */
 function comparedRevision({ if: comparisons }: Transaction, key: string): number {
   const found = comparisons.find((comparison) => 'key' in comparison && comparison.key === key);
   return found !== undefined && 'modRevision' in found ? found.modRevision : 0;

@@ -1,14 +1,15 @@
 /**
  * A lease that reports when it may have expired.
  *
- * etcd counts the time to live from the moment when it handles a keepalive. This class counts from the moment when it SENT the
- * keepalive that was answered, by the monotonic clock, minus a margin for a late timer. So `lost` never aborts later than the
- * lease expires at the server, whatever delays the network causes. Clocks of other machines do not matter.
+ * etcd counts the time to live from the moment when it handles a keepalive. This class counts from the moment
+ * when it SENT the keepalive that was answered, by the monotonic clock, minus a margin for a late timer. So
+ * `lost` never aborts later than the lease expires at the server, whatever delays the network causes. Clocks
+ * of other machines do not matter.
  *
- * Answers on one stream arrive in the order of the requests, so a queue of sending times shows which request was answered. If
- * the oldest request has no answer when the next one is due, the stream counts as dead and is replaced. This class chooses the
- * ID of the lease: if the answer to a grant is lost, it sends the grant again with the same ID, and "already exists" then means
- * success.
+ * Answers on one stream arrive in the order of the requests, so a queue of sending times shows which request
+ * was answered. If the oldest request has no answer when the next one is due, the stream counts as dead and
+ * is replaced. This class chooses the ID of the lease: if the answer to a grant is lost, it sends the grant
+ * again with the same ID, and "already exists" then means success.
  */
 import type { Etcd3, IDuplexStream, ILeaseKeepAliveRequest, ILeaseKeepAliveResponse } from 'etcd3';
 import { performance } from 'node:perf_hooks';
@@ -66,7 +67,8 @@ async function grantOrTakeOver(
       throw reason;
     refusal = reason;
   }
-  // The lease may exist, from a grant whose answer was lost or from another process. Asks etcd how much time it has left.
+  // The lease may exist, from a grant whose answer was lost or from another process. Asks etcd how much time
+  // it has left.
   const askedAt = performance.now();
   const left = await etcd.leaseClient.leaseTimeToLive({ ID: request.ID }, callOptions);
   if (Number(left.TTL) <= 0 && refusal.message.includes('space exceeded')) throw refusal;
@@ -120,7 +122,10 @@ class EtcdLease implements Lease {
     }
   }
 
-  /** @param until the server keeps the lease at least until then, because it has confirmed a grant or a keepalive */
+  /**
+   * @param until the server keeps the lease at least until then, because it has confirmed a grant or a
+   * keepalive
+   */
   #trust(until: number): void {
     if (this.lost.aborted) return;
     this.#trustedUntil = Math.max(this.#trustedUntil, until - this.#marginMs);
@@ -164,8 +169,8 @@ class EtcdLease implements Lease {
   }
 
   /**
-   * Sends a keepalive every third of the TTL. Ends when the stream ends, the lease is lost, or a keepalive has no answer when
-   * the next one is due.
+   * Sends a keepalive every third of the TTL. Ends when the stream ends, the lease is lost, or a keepalive
+   * has no answer when the next one is due.
    */
   async #sendKeepalives(stream: Stream): Promise<void> {
     const unanswered: number[] = [];

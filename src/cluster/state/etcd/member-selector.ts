@@ -1,28 +1,40 @@
 /**
- * Chooses the member for each call, and decides when to close the connections to a member. For each call, etcd3 runs the
- * `HostPolicy` of one member after the other, in random order. If a policy throws without making the call, etcd3 tries the next
- * member. If it throws after the call, the class of the error decides whether etcd3 closes all connections to that member.
+ * Chooses the member for each call, and decides when to close the connections to a member. For each call,
+ * etcd3 runs the `HostPolicy` of one member after the other, in random order. If a policy throws without
+ * making the call, etcd3 tries the next member. If it throws after the call, the class of the error decides
+ * whether etcd3 closes all connections to that member.
  *
- * - Members that serve requests come first. Members that reject requests, for example during an election, are second. Members
- *   that are late with an answer are third, not last, because this process may have been too busy to read the answer. Members
- *   whose last call failed without an answer are last, because a call to a host without power takes until its deadline. Within
- *   each of the last two groups, the order is round-robin.
- * - Connections are closed only if a call fails without an answer, and only once for all calls in progress. etcd3 would close
- *   them after every failed call, even if a member only reports that it has no leader. Then all other calls to that member
- *   would fail too, and a hundred of them would each open a new TLS connection.
+ * - Members that serve requests come first. Members that reject requests, for example during an election, are
+ *   second. Members that are late with an answer are third, not last, because this process may have been too
+ *   busy to read the answer. Members whose last call failed without an answer are last, because a call to a
+ *   host without power takes until its deadline. Within each of the last two groups, the order is
+ *   round-robin.
+ * - Connections are closed only if a call fails without an answer, and only once for all calls in progress.
+ *   etcd3 would close them after every failed call, even if a member only reports that it has no leader. Then
+ *   all other calls to that member would fail too, and a hundred of them would each open a new TLS
+ *   connection.
  */
 import type { IOptions } from 'etcd3';
 import { Duplex, Stream } from 'node:stream';
 
-/** What etcd3 wraps around each call to one member. It comes from the package cockatiel, whose types etcd3 does not export. */
+/**
+ * What etcd3 wraps around each call to one member. It comes from the package cockatiel, whose types etcd3
+ * does not export.
+ */
 export type HostPolicy =
   NonNullable<IOptions['faultHandling']> extends { host?: (endpoint: string) => infer Policy }
     ? Policy
     : never;
 
-/** What the calls so far have shown about one member. Calls and answers get rising numbers, so that their order is known. */
+/**
+ * What the calls so far have shown about one member. Calls and answers get rising numbers, so that their
+ * order is known.
+ */
 interface MemberHealth {
-  /** `serves` and `refuses` describe its last answer. `silent` means that a call has failed without an answer since then. */
+  /**
+   * `serves` and `refuses` describe its last answer. `silent` means that a call has failed without an answer
+   * since then.
+   */
   state: 'serves' | 'refuses' | 'silent';
   /** When the first unanswered call was sent, in milliseconds; undefined: all calls are answered. */
   waitingSince: number | undefined;
@@ -49,14 +61,14 @@ const LATE_MS = 300;
 /** A member that has answered nothing for this long counts as hung. */
 const HUNG_MS = 10_000;
 /**
- * gRPC status CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE: the member did not answer, unless the error contains
- * "etcdserver: ".
+ * gRPC status CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE: the member did not answer, unless the
+ * error contains "etcdserver: ".
  */
 const NO_ANSWER_STATUS = /^(?:\w+: )?(?:1|4|13|14) [A-Z_]+:/;
 
 /**
- * Makes etcd3 try the next member, without closing any connection. The text imitates gRPC's for a call that was never sent, so that
- * errors.ts allows a retry.
+ * Makes etcd3 try the next member, without closing any connection. The text imitates gRPC's for a call that
+ * was never sent, so that errors.ts allows a retry.
  */
 class NotNextError extends Error {
   constructor() {
@@ -84,7 +96,10 @@ export class MemberSelector {
     this.#now = now;
   }
 
-  /** Sets the members. Keeps the state of known members, because their streams stay open when the client reconnects. */
+  /**
+   * Sets the members. Keeps the state of known members, because their streams stay open when the client
+   * reconnects.
+   */
   use(endpoints: readonly string[]): void {
     this.#members = new Map(
       endpoints.map((endpoint) => [endpoint, this.#members.get(endpoint) ?? unknownHealth()]),
@@ -122,7 +137,10 @@ export class MemberSelector {
     }
   }
 
-  /** True if no other member ranks better. Members that are late or silent are tried round-robin, so that each can prove that it is back. */
+  /**
+   * True if no other member ranks better. Members that are late or silent are tried round-robin, so that each
+   * can prove that it is back.
+   */
   #isNext(member: MemberHealth): boolean {
     const members = [...this.#members.values()];
     const best = Math.min(...members.map((one) => this.#rank(one)));
@@ -137,8 +155,8 @@ export class MemberSelector {
   }
 
   /**
-   * The error to throw after a failed call. The original error makes etcd3 close the connections to the member; a plain `Error`
-   * does not.
+   * The error to throw after a failed call. The original error makes etcd3 close the connections to the
+   * member; a plain `Error` does not.
    */
   #errorAfter(member: MemberHealth, callNumber: number, reason: unknown): unknown {
     const text = reason instanceof Error ? reason.message : String(reason);
@@ -190,9 +208,10 @@ function isOpen(stream: Stream): boolean {
 }
 
 /**
- * gRPC lets streams continue on the connections that it closes. A member whose disk hangs never ends these streams, and a watch
- * on them would report no more changes. So this function cancels them, but only if the member answers nothing for HUNG_MS,
- * because each new watch restarts the measurement of how long other hosts are unavailable.
+ * gRPC lets streams continue on the connections that it closes. A member whose disk hangs never ends these
+ * streams, and a watch on them would report no more changes. So this function cancels them, but only if the
+ * member answers nothing for HUNG_MS, because each new watch restarts the measurement of how long other hosts
+ * are unavailable.
  */
 function cancelStreamsIfHung(member: MemberHealth): void {
   const { lastAnswer } = member;

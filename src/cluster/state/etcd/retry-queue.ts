@@ -1,6 +1,7 @@
 /**
- * Paces the retries of one client while etcd refuses all calls. The plugin has about thirty readers, and each failed try builds a new
- * channel. Without a common pace they keep a processor busy, just when etcd needs it to start.
+ * Paces the retries of one client while etcd refuses all calls. The plugin has about thirty readers, and each
+ * failed try builds a new channel. Without a common pace they keep a processor busy, just when etcd needs it
+ * to start.
  */
 import type { Budget } from '../budget.js';
 

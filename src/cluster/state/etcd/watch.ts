@@ -1,11 +1,12 @@
 /**
  * Watches that never lose a change: one loop per watch, one gRPC stream for all of them.
  *
- * A loop lists the prefix at some revision R, reports the list as a snapshot, and follows the changes from R + 1 on the shared
- * stream. It handles every problem in the same way (stream broken, cancelled by etcd, compacted, a member without leader, no
- * confirmation): it waits a little, lists again, and reports a new snapshot. So there is only one way to recover, and each
- * disturbance tests it. The recovery does not depend on how etcd, gRPC or etcd3 report an error, and also works when revisions
- * decrease, as after a restore from a backup.
+ * A loop lists the prefix at some revision R, reports the list as a snapshot, and follows the changes from R
+ * + 1 on the shared stream. It handles every problem in the same way (stream broken, cancelled by etcd,
+ * compacted, a member without leader, no confirmation): it waits a little, lists again, and reports a new
+ * snapshot. So there is only one way to recover, and each disturbance tests it. The recovery does not depend
+ * on how etcd, gRPC or etcd3 report an error, and also works when revisions decrease, as after a restore from
+ * a backup.
  *
  * Listeners get changes grouped by revision, in order: the changes of one transaction arrive as one event.
  */
@@ -39,7 +40,10 @@ interface Follower {
 /** All watches of one client. */
 export class EtcdWatches {
   readonly #options: WatchOptions;
-  /** By the ID of the watch. This class chooses it, so that etcd's confirmation shows which request it belongs to. */
+  /**
+   * By the ID of the watch. This class chooses it, so that etcd's confirmation shows which request it belongs
+   * to.
+   */
   readonly #followers = new Map<string, Follower>();
   #lastId = 0;
   /** Opens for the first follower, and ends after the last one. */
@@ -130,7 +134,10 @@ export class EtcdWatches {
     }
   }
 
-  /** Ends the stream and all watches on it, which then start again on a new one. Without a reason: nobody needs the stream. */
+  /**
+   * Ends the stream and all watches on it, which then start again on a new one. Without a reason: nobody
+   * needs the stream.
+   */
   #end(reason?: unknown): void {
     const followers = [...this.#followers.values()];
     this.#followers.clear();
@@ -187,8 +194,8 @@ export class EtcdWatches {
       this.#followers.delete(response.watch_id);
       follower.onEnd(why);
     } else if (response.created) {
-      // etcd refused a new watch, e.g. because the login has expired, but its answer does not say which one. So all watches
-      // must start again.
+      // etcd refused a new watch, e.g. because the login has expired, but its answer does not say which one.
+      // So all watches must start again.
       this.#end(why);
     }
   }

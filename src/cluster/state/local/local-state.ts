@@ -1,6 +1,6 @@
 /**
- * Shared state of a single host: a SQLite database in a file. A write is on disk before it is answered, so it survives a killed
- * process and a power failure. SQLite lets only one process open the file.
+ * Shared state of a single host: a SQLite database in a file. A write is on disk before it is answered, so it
+ * survives a killed process and a power failure. SQLite lets only one process open the file.
  */
 import { accessSync, constants, type Stats, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
@@ -34,7 +34,8 @@ export async function openLocalState(options: LocalStateOptions): Promise<State>
 }
 
 /**
- * Reads the entries with a prefix from the file of a state that is not open. Returns null if there is no file.
+ * Reads the entries with a prefix from the file of a state that is not open. Returns null if there is no
+ * file.
  * @throws AppError like the state itself
  */
 export async function readLocalState(

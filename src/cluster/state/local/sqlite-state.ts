@@ -1,11 +1,13 @@
 /**
- * Shared state in a SQLite database that belongs to this process alone: in a file (local-state.ts), or in memory (in tests).
- * Writes that arrive together are saved together, with one flush. If that fails, none of them has changed anything.
+ * Shared state in a SQLite database that belongs to this process alone: in a file (local-state.ts), or in
+ * memory (in tests). Writes that arrive together are saved together, with one flush. If that fails, none of
+ * them has changed anything.
  *
  * SQLite is synchronous: while the disk flushes, this process does nothing else.
  *
- * Leases need no keepalive: a lease that this process has granted or taken over lives until it is revoked. The lease of an
- * earlier process lives for another TTL, counted from the moment when the database is opened, so that somebody can take it over.
+ * Leases need no keepalive: a lease that this process has granted or taken over lives until it is revoked.
+ * The lease of an earlier process lives for another TTL, counted from the moment when the database is opened,
+ * so that somebody can take it over.
  */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Ctx } from '../../../context.js';
@@ -40,7 +42,8 @@ export interface DatabaseLocation {
 }
 
 /**
- * Writes to the tables, and returns a function that runs after the commit. It may throw an AppError only before its first write.
+ * Writes to the tables, and returns a function that runs after the commit. It may throw an AppError only
+ * before its first write.
  */
 type Work<T> = (tables: Tables) => () => T;
 

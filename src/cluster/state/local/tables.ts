@@ -1,6 +1,6 @@
 /**
- * The records of shared state in a SQLite database, with etcd's revisions, comparisons and leases. All calls are synchronous.
- * Call those that write inside `atomically`.
+ * The records of shared state in a SQLite database, with etcd's revisions, comparisons and leases. All calls
+ * are synchronous. Call those that write inside `atomically`.
  */
 import type { DatabaseSync, SQLOutputValue } from 'node:sqlite';
 import { AppError } from '../../../errors.js';

@@ -1,4 +1,7 @@
-/** Makes images from snapshots. A clone shares its blocks with its origin, and Ceph keeps these for as long as the clone exists. */
+/**
+ * Makes images from snapshots. A clone shares its blocks with its origin, and Ceph keeps these for as long as
+ * the clone exists.
+ */
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';

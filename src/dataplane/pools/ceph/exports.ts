@@ -55,7 +55,10 @@ export class ImageExports {
     this.#jobs = jobs;
   }
 
-  /** Starts a sender (plugin/roles/transfer.h), and returns its connection. The sender ends when the connection closes, or when the pool's context aborts. */
+  /**
+   * Starts a sender (plugin/roles/transfer.h), and returns its connection. The sender ends when the
+   * connection closes, or when the pool's context aborts.
+   */
   async send(
     pool: RbdPool,
     { image, isFinal, sizeBytes, snapshot, volumeId }: ImageSendRequest,

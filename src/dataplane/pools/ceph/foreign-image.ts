@@ -42,7 +42,8 @@ export class ForeignImage {
 
   /**
    * Checks that the image can be a volume.
-   * @throws `not_found`; `in_use` if a client has it open; `invalid_argument` if it has no file system that the plugin can mount
+   * @throws `not_found`; `in_use` if a client has it open; `invalid_argument` if it has no file system that
+   * the plugin can mount
    */
   async examine(ctx: Ctx): Promise<ImageFacts> {
     const what = `RBD image ${this.#spec}`;

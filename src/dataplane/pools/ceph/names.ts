@@ -1,5 +1,6 @@
 /**
- * Names the RBD images of a volume and their snapshots. Ceph renames both in one step, so a name says what state its object is in.
+ * Names the RBD images of a volume and their snapshots. Ceph renames both in one step, so a name says what
+ * state its object is in.
  *
  *   openebs-ID              the data of the volume
  *   openebs-ID.deleted-MS   the same in the trash
@@ -8,7 +9,8 @@
  *   openebs-ID.draft        a clone that is not complete
  *   openebs-ID.private-TAG  a copy for one backup
  *
- * The name of a snapshot contains its description, as in `monday,kind=manual,sequence=3,...`. Other snapshots are not the plugin's.
+ * The name of a snapshot contains its description, as in `monday,kind=manual,sequence=3,...`. Other snapshots
+ * are not the plugin's.
  */
 import { z } from 'zod';
 import { attempt } from '../../../lib/attempt.js';
@@ -71,7 +73,10 @@ const descriptionShape = z.object({
   replaces: count.optional(),
 });
 
-/** Returns the name that a snapshot has in Ceph. It contains neither `/` nor `@`, which separate the parts of an image's name. */
+/**
+ * Returns the name that a snapshot has in Ceph. It contains neither `/` nor `@`, which separate the parts of
+ * an image's name.
+ */
 export function formatSnapshotName(
   snapshot: Omit<Snapshot, 'sizeBytes' | 'isCopy'>,
   replaces?: number,

@@ -107,7 +107,8 @@ export class RbdPool {
   }
 
   /**
-   * Each method that removes or renames calls it. An operation also calls it first, to fail before it has begun.
+   * Each method that removes or renames calls it. An operation also calls it first, to fail before it has
+   * begun.
    * @throws `conflict` if another cluster has taken the pool over
    */
   requireOwned(): Promise<void> {
@@ -140,11 +141,15 @@ export class RbdPool {
     return info?.size ?? null;
   }
 
-  /** Counts whole objects of 4 MiB, and not those that a clone shares with its origin. Null if there is no such image. */
+  /**
+   * Counts whole objects of 4 MiB, and not those that a clone shares with its origin. Null if there is no
+   * such image.
+   */
   async usageOf(image: string): Promise<{ dataBytes: number; withSnapshotsBytes: number } | null> {
     const counting = this.#read(usageShape, ['du', this.spec(image)], USAGE).catch(
       async (reason: unknown) => {
-        // An imported image may lack fast-diff. Then `rbd` asks for each object, which takes too long for a large one.
+        // An imported image may lack fast-diff. Then `rbd` asks for each object, which takes too long for a
+        // large one.
         const size = reason instanceof CephError ? null : await this.sizeOf(image);
         if (size === null) throw reason;
         return { images: [{ provisioned_size: size, used_size: size }] };
@@ -152,7 +157,8 @@ export class RbdPool {
     );
     const usage = await unlessAbsent(counting);
     if (usage === null) return null;
-    // Ceph counts what has changed from each snapshot to the next one, so the sum is an upper bound for the data.
+    // Ceph counts what has changed from each snapshot to the next one, so the sum is an upper bound for the
+    // data.
     const withSnapshotsBytes = usage.images.reduce((sum, one) => sum + one.used_size, 0);
     const sizeBytes = usage.images.at(-1)?.provisioned_size ?? 0;
     return { dataBytes: Math.min(sizeBytes, withSnapshotsBytes), withSnapshotsBytes };
@@ -194,8 +200,8 @@ export class RbdPool {
   }
 
   /**
-   * Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends with the last clone.
-   * A rollback waits while the pool is full.
+   * Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends
+   * with the last clone. A rollback waits while the pool is full.
    * @throws `no_space` for a removal, if the pool is full and the image has a writer
    */
   async snap(verb: 'create' | 'rm' | 'rollback', image: string, snapshot: string): Promise<void> {
@@ -258,7 +264,8 @@ export class RbdPool {
   }
 
   /**
-   * Deletes an image with its snapshots, also in a full pool. Ceph keeps the blocks that its clones need until the last one is deleted.
+   * Deletes an image with its snapshots, also in a full pool. Ceph keeps the blocks that its clones need
+   * until the last one is deleted.
    * @throws `in_use` while it has a writer
    */
   async remove(image: string): Promise<void> {
@@ -270,10 +277,11 @@ export class RbdPool {
   }
 
   /**
-   * Call it before any change of an image: the owner of its lock carries out the change, and a dead one never answers. So this
-   * blocklists an owner that has not contacted Ceph for 30 s, and removes its lock.
+   * Call it before any change of an image: the owner of its lock carries out the change, and a dead one never
+   * answers. So this blocklists an owner that has not contacted Ceph for 30 s, and removes its lock.
    * @returns the address of the owner if it is alive, otherwise null
-   * @throws `unavailable` instead if a host has the volume attached: its writes wait for Ceph, and only a takeover may cut them off
+   * @throws `unavailable` instead if a host has the volume attached: its writes wait for Ceph, and only a
+   * takeover may cut them off
    */
   async dropDeadWriter(image: string): Promise<string | null> {
     const spec = this.spec(image);

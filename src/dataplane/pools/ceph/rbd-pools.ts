@@ -63,7 +63,10 @@ export class RbdPools {
     return new RbdPool(ctx, this.#deps, name);
   }
 
-  /** Reads the images of some kinds, or none if the pool does not answer. Leaves out an image for which `read` fails or returns null. */
+  /**
+   * Reads the images of some kinds, or none if the pool does not answer. Leaves out an image for which `read`
+   * fails or returns null.
+   */
   async list<T>(
     name: string,
     kinds: readonly ImageKind[],
@@ -84,7 +87,10 @@ export class RbdPools {
     return null;
   }
 
-  /** Waits only once for a pool that does not answer. After that, it asks in the background until the pool is back. */
+  /**
+   * Waits only once for a pool that does not answer. After that, it asks in the background until the pool is
+   * back.
+   */
   async #imagesUnlessSilent(pool: RbdPool): Promise<RbdVolumeImage[]> {
     const isAsking = this.#silent.get(pool.name);
     if (isAsking === true) return [];
@@ -110,7 +116,10 @@ export class RbdPools {
     return { ...space, id: `ceph ${record.fsid} ${record.rbdPool}`, rootFreeBytes: space.freeBytes };
   }
 
-  /** Implements `Pool.requireSpace`. It keeps a reserve, because a write to a pool that Ceph calls full does not fail, but waits. */
+  /**
+   * Implements `Pool.requireSpace`. It keeps a reserve, because a write to a pool that Ceph calls full does
+   * not fail, but waits.
+   */
   async requireSpace(name: string): Promise<void> {
     const disk = await this.diskOf(name);
     if (disk.freeBytes >= reserveOf(disk)) return;

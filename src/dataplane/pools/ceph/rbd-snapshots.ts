@@ -1,4 +1,6 @@
-/** The snapshots of a Ceph pool are Ceph's. A capture is one with a temporary name, and its commit renames it. */
+/**
+ * The snapshots of a Ceph pool are Ceph's. A capture is one with a temporary name, and its commit renames it.
+ */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
@@ -31,7 +33,10 @@ export interface RbdSnapshotParts {
   readonly temporaries: Temporaries;
 }
 
-/** `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not matter. */
+/**
+ * `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not
+ * matter.
+ */
 export const SNAPSHOT_COST: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 500 };
 
 export class RbdSnapshots implements Snapshots {
@@ -143,7 +148,10 @@ export class RbdSnapshots implements Snapshots {
     return null;
   }
 
-  /** Ceph rolls back in place, so there is nothing to build. This only checks the space: if Ceph became full during the rollback, all its writers would block. */
+  /**
+   * Ceph rolls back in place, so there is nothing to build. This only checks the space: if Ceph became full
+   * during the rollback, all its writers would block.
+   */
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string): Promise<void> {
     const { pools } = this.#parts;
     const pool = pools.open(replica.pool, ctx);

@@ -31,7 +31,10 @@ export function nextSequence(snapshots: readonly RbdSnapshot[]): number {
   return (snapshots.at(-1)?.snapshot.sequence ?? 0) + 1;
 }
 
-/** Implements `Snapshots.rollBack`. It accepts data that `verify` refuses, because a rollback is the remedy for that. */
+/**
+ * Implements `Snapshots.rollBack`. It accepts data that `verify` refuses, because a rollback is the remedy
+ * for that.
+ */
 export async function rollBack(pool: RbdPool, replica: Replica, rollback: ReplicaRollback): Promise<number> {
   const { confirm, kept, name } = rollback;
   const image = imageOf(replica.volumeId);

@@ -32,7 +32,10 @@ export class Temporaries {
     this.#inUse.delete(tag);
   }
 
-  /** Deletes the orphaned captures of a volume, and the orphaned private copies of its pool. Runs at most once an hour. */
+  /**
+   * Deletes the orphaned captures of a volume, and the orphaned private copies of its pool. Runs at most once
+   * an hour.
+   */
   async sweep(pool: RbdPool, volumeId: string): Promise<void> {
     const image = imageOf(volumeId);
     await this.#hourly(volumeId, async () => {

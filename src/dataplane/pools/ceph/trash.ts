@@ -1,6 +1,6 @@
 /**
- * The trash of a Ceph pool: a deleted image gets another name. It stays out of Ceph's own trash, where `rbd` cannot read its label,
- * and where a schedule of Ceph's administrator would purge it early.
+ * The trash of a Ceph pool: a deleted image gets another name. It stays out of Ceph's own trash, where `rbd`
+ * cannot read its label, and where a schedule of Ceph's administrator would purge it early.
  */
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -15,7 +15,10 @@ const MAX_KNOWN = 10_000;
 /** Implements the methods of `Pool` for the trash. */
 export class RbdTrash {
   readonly #pools: RbdPools;
-  /** By location. An image does not change in the trash, so the regular list needs only one call for each pool. */
+  /**
+   * By location. An image does not change in the trash, so the regular list needs only one call for each
+   * pool.
+   */
   readonly #known = new RecentMap<string, TrashedReplica>(MAX_KNOWN);
 
   constructor(pools: RbdPools) {

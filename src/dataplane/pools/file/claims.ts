@@ -1,6 +1,7 @@
 /**
- * Counts the blocks that backing files share (pools/claims.ts), but only of volumes that have had an instant snapshot or are a clone.
- * Otherwise snapshots of the whole disk by another program would take the free space from users who have never asked for that.
+ * Counts the blocks that backing files share (pools/claims.ts), but only of volumes that have had an instant
+ * snapshot or are a clone. Otherwise snapshots of the whole disk by another program would take the free space
+ * from users who have never asked for that.
  */
 import { mkdir, readdir, readFile, rm, stat, statfs } from 'node:fs/promises';
 import path from 'node:path';

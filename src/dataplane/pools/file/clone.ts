@@ -1,4 +1,7 @@
-/** Makes the data of a new replica from a snapshot. The backing file appears by one rename, when it is complete and on the disk. */
+/**
+ * Makes the data of a new replica from a snapshot. The backing file appears by one rename, when it is
+ * complete and on the disk.
+ */
 import { rename } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
@@ -25,7 +28,10 @@ export interface CloneParts {
   readonly staging: StagingArea;
 }
 
-/** Creates the data of a replica from a snapshot (`Snapshots.clone`). No other call may create that replica meanwhile. */
+/**
+ * Creates the data of a replica from a snapshot (`Snapshots.clone`). No other call may create that replica
+ * meanwhile.
+ */
 export async function clone(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneSource): Promise<void> {
   const { paths } = parts;
   await requireDisk(paths, replica.pool);

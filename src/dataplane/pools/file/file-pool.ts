@@ -212,7 +212,10 @@ async function maintain(ctx: Ctx, { paths, mounter }: FilePoolOptions, replica: 
   await requireSpace(paths, pool);
 }
 
-/** Leaves out the numbers of the original message, because each change of this text is written into shared state. */
+/**
+ * Leaves out the numbers of the original message, because each change of this text is written into shared
+ * state.
+ */
 function rethrowLostSpace(pool: string, reason: unknown): never {
   if (!hasCode(reason, 'no_space')) throw reason;
   const text =
@@ -277,8 +280,8 @@ async function createBacking(
 }
 
 /**
- * Gives the backing file of a thick volume all blocks that it lacks: at first all, later those that were discarded, for example
- * with fstrim. Keeps its data, also while a container uses the volume.
+ * Gives the backing file of a thick volume all blocks that it lacks: at first all, later those that were
+ * discarded, for example with fstrim. Keeps its data, also while a container uses the volume.
  * @throws `no_space` if the pool has too little space, `unavailable` if its file system cannot reserve space
  */
 async function allocateBacking(

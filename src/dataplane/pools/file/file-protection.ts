@@ -1,6 +1,6 @@
 /**
- * Protects backing files from other programs of the host. Unlike the data in other kinds of pools, a file can be mounted, overwritten or
- * replaced by anybody who is root, while containers use it.
+ * Protects backing files from other programs of the host. Unlike the data in other kinds of pools, a file can
+ * be mounted, overwritten or replaced by anybody who is root, while containers use it.
  */
 import type { Ctx } from '../../../context.js';
 import type { Mounter } from '../../mounts/mounter.js';
@@ -18,8 +18,8 @@ import { createGuards, rejectOtherDevice } from './other-devices.js';
 import type { PoolPaths } from './pool-probe.js';
 
 /**
- * Notices and prevents what other programs do to backing files. `openFile` identifies the file that the containers of the volume use
- * (`Device.file`); an empty one stands for a deleted file.
+ * Notices and prevents what other programs do to backing files. `openFile` identifies the file that the
+ * containers of the volume use (`Device.file`); an empty one stands for a deleted file.
  */
 export interface FileProtection {
   /** Identifies the backing file until the next boot. Null: there is none. */
@@ -37,7 +37,10 @@ export interface FileProtection {
   rejectOtherDevice(replica: ReplicaKey, isFresh?: boolean): Promise<void>;
   /** Keeps mount(8) from mounting the backing file of the volume with this name. Null allows that again. */
   guard(ctx: Ctx, volume: string, replica: ReplicaKey | null): Promise<void>;
-  /** True if the device with `openFile` uses the backing file through its second name, so that writes to the first are foreign. */
+  /**
+   * True if the device with `openFile` uses the backing file through its second name, so that writes to the
+   * first are foreign.
+   */
   isUsedBy(replica: ReplicaKey, openFile?: string): Promise<boolean>;
   /**
    * Marks the backing file so that its next user is refused: it lacks the writes that containers have made to

@@ -1,6 +1,7 @@
 /**
- * The snapshots of a file pool. A snapshot shares the blocks of the backing file (a reflink) where the pool can do that, and is a
- * sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite one takes new space.
+ * The snapshots of a file pool. A snapshot shares the blocks of the backing file (a reflink) where the pool
+ * can do that, and is a sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite
+ * one takes new space.
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';

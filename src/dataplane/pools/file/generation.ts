@@ -24,7 +24,10 @@ export async function readNumber(file: string): Promise<number | null> {
   return NUMBER.test(text) ? Number(text) : null;
 }
 
-/** Returns the generation of the data. Without a valid file it is 1, so a backup of the backing file alone is a complete replica. */
+/**
+ * Returns the generation of the data. Without a valid file it is 1, so a backup of the backing file alone is
+ * a complete replica.
+ */
 export async function readGeneration(paths: HostPaths, replica: ReplicaKey): Promise<number> {
   const file = generationFile(paths, replica);
   const found = await readNumber(paths.view(file)).catch((reason: unknown) => {
@@ -52,7 +55,10 @@ export async function createGeneration(paths: HostPaths, replica: ReplicaKey): P
   );
 }
 
-/** Gives the data a generation above its own and above that of the records, and returns it. It survives a power failure. */
+/**
+ * Gives the data a generation above its own and above that of the records, and returns it. It survives a
+ * power failure.
+ */
 export async function raiseGeneration(paths: PoolPaths, replica: Replica): Promise<number> {
   const { pool } = replica;
   const generation = Math.max(await readPlausibleGeneration(paths, replica), replica.generation) + 1;

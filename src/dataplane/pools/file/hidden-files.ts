@@ -1,12 +1,14 @@
 /**
- * Finds backing files that a mount hides while containers use them. A device or a target keeps the file that it has opened. All files
- * of a pool count as hidden while it is mounted from a file that is no longer its image (disks/image-identity.ts).
+ * Finds backing files that a mount hides while containers use them. A device or a target keeps the file that
+ * it has opened. All files of a pool count as hidden while it is mounted from a file that is no longer its
+ * image (disks/image-identity.ts).
  *
  * INVARIANTS
- * - A file counts as hidden only on proof: its path leads elsewhere, and below a mount the same path leads to this very file. A false
- *   alarm would be an outage, so a check that fails changes nothing.
- * - The pool is refused for as long as the mount hides that file, also after its containers have stopped. So nobody uses the new disk,
- *   and an unmount brings everything back. The list of these files is in a directory that is empty after a boot.
+ * - A file counts as hidden only on proof: its path leads elsewhere, and below a mount the same path leads to
+ *   this very file. A false alarm would be an outage, so a check that fails changes nothing.
+ * - The pool is refused for as long as the mount hides that file, also after its containers have stopped. So
+ *   nobody uses the new disk, and an unmount brings everything back. The list of these files is in a
+ *   directory that is empty after a boot.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -79,7 +81,10 @@ export class HiddenFiles {
     this.#hidden = new Map(stored.map((file) => [file.volumeId, file]));
   }
 
-  /** Returns the file that containers of the volume use, if a mount hides it now. Null also if that is unknown. Never rejects. */
+  /**
+   * Returns the file that containers of the volume use, if a mount hides it now. Null also if that is
+   * unknown. Never rejects.
+   */
   async find(replica: ReplicaKey): Promise<LostWrites | null> {
     const { pool, volumeId } = replica;
     try {
@@ -92,7 +97,10 @@ export class HiddenFiles {
     }
   }
 
-  /** Checks the images of the pools in use. Call it often: no event tells that a file was moved. Never rejects. */
+  /**
+   * Checks the images of the pools in use. Call it often: no event tells that a file was moved. Never
+   * rejects.
+   */
   async checkImages(): Promise<void> {
     const pools = new Set(this.#deps.usedReplicas().map(({ pool }) => pool));
     await Promise.all([...pools].map((pool) => this.#checkImage(pool)));
@@ -121,8 +129,8 @@ export class HiddenFiles {
   }
 
   /**
-   * Checks that no mount hides a file of the pool that containers were using, and that its image was not moved. Searches only if the
-   * host's mounts have changed.
+   * Checks that no mount hides a file of the pool that containers were using, and that its image was not
+   * moved. Searches only if the host's mounts have changed.
    * @returns `unknown` if the search has failed
    * @throws `conflict`
    */
@@ -141,8 +149,8 @@ export class HiddenFiles {
   }
 
   /**
-   * Searches after each change of the host's mounts, and tells the listener the ID of each volume that it finds hidden. Call it
-   * regularly, because a watch can fail.
+   * Searches after each change of the host's mounts, and tells the listener the ID of each volume that it
+   * finds hidden. Call it regularly, because a watch can fail.
    */
   watch(listener: (volumeId: string) => void): void {
     this.#listener = listener;
@@ -166,7 +174,10 @@ export class HiddenFiles {
     (await watchMounts(table)).on('data', search).on('close', () => (this.#isWatching = false));
   }
 
-  /** Most changes of the mounts are those of containers, and need no search. Returns false after a failure: the next call searches again. */
+  /**
+   * Most changes of the mounts are those of containers, and need no search. Returns false after a failure:
+   * the next call searches again.
+   */
   async #searchOnce(pool: string): Promise<boolean> {
     try {
       const mounts = await this.#deps.hostMounts.fingerprint();
@@ -194,7 +205,8 @@ export class HiddenFiles {
 
   async #checkOpenFile(replica: ReplicaKey): Promise<HiddenFile | null> {
     const { findOpenFile, paths } = this.#deps;
-    // A target that does not answer must not make each use of its pool search again. The check of its volume retries.
+    // A target that does not answer must not make each use of its pool search again. The check of its volume
+    // retries.
     const identity = (await findOpenFile(replica.volumeId).catch(() => '')) ?? '';
     // The proof needs a program, so this cheap comparison comes first.
     if (identity === '' || identity === (await identifyBacking(paths, replica))) return null;
@@ -229,7 +241,10 @@ export class HiddenFiles {
     this.#life.log.debug({ err }, 'cannot check whether a mount hides a backing file: retrying');
   }
 
-  /** Writes synchronously, because the directory is in memory. If that fails, only the next process misses these files. */
+  /**
+   * Writes synchronously, because the directory is in memory. If that fails, only the next process misses
+   * these files.
+   */
   #save(): void {
     attempt(() => {
       if (this.#hidden.size === 0) rmSync(this.#list, { force: true });

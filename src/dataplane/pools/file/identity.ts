@@ -1,15 +1,17 @@
 /**
  * Decides whether a backing file is the one that the containers of its volume use, or have used last.
  *
- * While somebody uses a volume, its backing file has a second name beside disk.img: `used-INODE.img`, a hard link. If somebody
- * replaces, moves or deletes disk.img then, the data of the containers stays, and the plugin notices it: the two names are
- * different files. The next user is refused until somebody has decided which file is right.
+ * While somebody uses a volume, its backing file has a second name beside disk.img: `used-INODE.img`, a hard
+ * link. If somebody replaces, moves or deletes disk.img then, the data of the containers stays, and the
+ * plugin notices it: the two names are different files. The next user is refused until somebody has decided
+ * which file is right.
  *
- * The inode number in the name identifies the file. A copy, for example from a backup of the whole directory, has another number
- * and is ignored. Loop devices and targets write through the second name, so a write through disk.img is that of another program.
+ * The inode number in the name identifies the file. A copy, for example from a backup of the whole directory,
+ * has another number and is ignored. Loop devices and targets write through the second name, so a write
+ * through disk.img is that of another program.
  *
- * What the names cannot show is kept in a marker file beside disk.img. A marker contains the generation of the data, and no longer
- * counts once a deliberate change has raised that (generation.ts).
+ * What the names cannot show is kept in a marker file beside disk.img. A marker contains the generation of
+ * the data, and no longer counts once a deliberate change has raised that (generation.ts).
  */
 import { type BigIntStats, constants } from 'node:fs';
 import { link, lstat, readdir, rm } from 'node:fs/promises';
@@ -33,7 +35,10 @@ const USED_FILE = /^used-(\d+)\.img$/;
 const OUTDATED = 'outdated';
 /** The marker beside a backing file into which another program has written while containers used it. */
 const OVERWRITTEN = 'overwritten';
-/** Identity of a backing file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
+/**
+ * Identity of a backing file in use -> its last change at the last check, in ms. An older copy of its disk
+ * has an earlier one.
+ */
 const lastChanges = new Map<string, number>();
 /** File systems write the time of the last change to the disk later than the data. */
 const LATE_MS = 30_000;
@@ -41,7 +46,10 @@ const LATE_MS = 30_000;
 /** What a target has recorded about the file that its initiator used. Times are Unix times in seconds. */
 export interface LastUse {
   readonly inode: string;
-  /** When the file was created, in ns, if its file system tells that. A new file can get the inode number of a deleted one. */
+  /**
+   * When the file was created, in ns, if its file system tells that. A new file can get the inode number of a
+   * deleted one.
+   */
   readonly bornAtNs?: string | undefined;
   /** The last change of the file, if the target has stopped in an orderly way. */
   readonly changedAt?: number | undefined;
@@ -96,8 +104,8 @@ function secondName(inode: string): string {
 }
 
 /**
- * Gives the backing file its second name, and returns the path to open. That is disk.img if the pool cannot store the name, e.g.
- * because it is full or its file system has no hard links.
+ * Gives the backing file its second name, and returns the path to open. That is disk.img if the pool cannot
+ * store the name, e.g. because it is full or its file system has no hard links.
  */
 export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Promise<string> {
   const file = paths.view(backingFile(paths, { pool, volumeId }));
@@ -110,7 +118,10 @@ export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Prom
   });
 }
 
-/** Lets the plugin change the backing file through its second name, because a change through disk.img counts as a foreign write. */
+/**
+ * Lets the plugin change the backing file through its second name, because a change through disk.img counts
+ * as a foreign write.
+ */
 export async function withSecondName(
   paths: PoolPaths,
   volume: ReplicaKey,
@@ -125,8 +136,8 @@ export async function withSecondName(
 }
 
 /**
- * Removes the second name after the last use. Keeps it if disk.img is another file now: it may be the only name of the data.
- * `lastFile`: identifies the file that containers have used, if known.
+ * Removes the second name after the last use. Keeps it if disk.img is another file now: it may be the only
+ * name of the data. `lastFile`: identifies the file that containers have used, if known.
  */
 export function releaseFile(
   paths: HostPaths,
@@ -166,7 +177,10 @@ export async function markOutdated(
   });
 }
 
-/** Marks disk.img as outdated, unless it then turns out to be the original: somebody may unmount the disk with the copy at any time. */
+/**
+ * Marks disk.img as outdated, unless it then turns out to be the original: somebody may unmount the disk with
+ * the copy at any time.
+ */
 async function markCopy(
   paths: HostPaths,
   replica: ReplicaKey,
@@ -177,7 +191,10 @@ async function markCopy(
     await rm(path.join(paths.view(backingDirectory(paths, replica)), OUTDATED), { force: true });
 }
 
-/** Whether a device with this file (`openFile`) uses disk.img through its second name. Then writes to disk.img are not its own. */
+/**
+ * Whether a device with this file (`openFile`) uses disk.img through its second name. Then writes to disk.img
+ * are not its own.
+ */
 export function isUsedBy(
   paths: HostPaths,
   { pool, volumeId }: ReplicaKey,
@@ -190,7 +207,9 @@ export function isUsedBy(
   });
 }
 
-/** Refuses the next user until somebody has restored the file. Does nothing if the volume's directory is gone. */
+/**
+ * Refuses the next user until somebody has restored the file. Does nothing if the volume's directory is gone.
+ */
 export async function markOverwritten(paths: PoolPaths, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
   await onPool(pool, () => unlessMissing(writeMarker(paths, { pool, volumeId }, OVERWRITTEN)));
@@ -219,7 +238,10 @@ async function hasMarker(paths: HostPaths, replica: ReplicaKey, name: string): P
   return marked === null || marked >= (await readGeneration(paths, replica));
 }
 
-/** Gives the backing file its second name for a new initiator, and returns the name that its target is to open. */
+/**
+ * Gives the backing file its second name for a new initiator, and returns the name that its target is to
+ * open.
+ */
 export async function holdForTarget(paths: PoolPaths, replica: ReplicaKey): Promise<string> {
   const identity = await identifyBacking(paths, replica);
   if (identity !== null && (await isUsedBy(paths, replica, identity))) return secondName(inodeOf(identity));
@@ -241,8 +263,8 @@ export async function findUsedName(
 }
 
 /**
- * Decides whether an initiator must give up, after its target has found the file missing or changed at its start. Without any
- * backing file it waits, because the disk of the pool may only not be mounted yet.
+ * Decides whether an initiator must give up, after its target has found the file missing or changed at its
+ * start. Without any backing file it waits, because the disk of the pool may only not be mounted yet.
  */
 export async function hasLostFile(
   paths: HostPaths,
@@ -270,7 +292,10 @@ export async function markIfOlder(paths: PoolPaths, replica: ReplicaKey, last: L
   await onPool(replica.pool, () => markCopy(paths, replica, isOriginal));
 }
 
-/** Whether the backing file is the file of this use, or a complete copy of it. False if the time of the last change is unknown. */
+/**
+ * Whether the backing file is the file of this use, or a complete copy of it. False if the time of the last
+ * change is unknown.
+ */
 export async function hasLastWrite(paths: HostPaths, replica: ReplicaKey, last: LastUse): Promise<boolean> {
   return hasRecordedChangeTime(await statBacking(paths, replica), last);
 }
@@ -289,7 +314,10 @@ function hasRecordedChangeTime(found: BigIntStats, last: LastUse): boolean {
   return changedAtOf(found) === last.changedAt && (hasKeptTime || isSameFile(found, last));
 }
 
-/** Whether somebody has changed the same file after its use, for example with fsck. An older copy of its disk has an earlier time. */
+/**
+ * Whether somebody has changed the same file after its use, for example with fsck. An older copy of its disk
+ * has an earlier time.
+ */
 function hasChangedLater(found: BigIntStats, last: LastUse): boolean {
   const earliest = Math.max(last.changedAt ?? 0, (last.servedAt ?? 0) - LATE_MS / 1000);
   return isSameFile(found, last) && changedAtOf(found) >= earliest;
@@ -305,7 +333,10 @@ function changedAtOf({ mtimeMs }: BigIntStats): number {
   return Number(mtimeMs / 1000n);
 }
 
-/** Removes the second name of the backing file. Keeps those of other files, which may be the only copy of their data. Nobody may use the volume. */
+/**
+ * Removes the second name of the backing file. Keeps those of other files, which may be the only copy of
+ * their data. Nobody may use the volume.
+ */
 export async function removeSecondName(paths: PoolPaths, volume: ReplicaKey): Promise<void> {
   const file = paths.view(backingFile(paths, volume));
   const identity = await identifyBacking(paths, volume);
@@ -332,7 +363,8 @@ async function hasReturned(file: string, former: string, now: string): Promise<b
 }
 
 /**
- * Checks that the backing file is the right one. `openFile` identifies the file that this host's device uses, if known.
+ * Checks that the backing file is the right one. `openFile` identifies the file that this host's device uses,
+ * if known.
  * @throws `conflict` if disk.img is missing, or is not the file that containers use or used last
  */
 export function rejectReplaced(paths: HostPaths, volume: ReplicaKey, openFile?: string): Promise<void> {
@@ -377,7 +409,10 @@ async function rememberChange(file: string, identity: string | null): Promise<vo
     lastChanges.set(identity, (await lstat(file)).mtimeMs);
 }
 
-/** The command that copies data out of a running container. `docker cp` would not work: it mounts the volume again. */
+/**
+ * The command that copies data out of a running container. `docker cp` would not work: it mounts the volume
+ * again.
+ */
 export const COPY_OUT = '"docker exec CONTAINER tar -C DIRECTORY -c . > FILE"';
 
 function explainOverwritten(file: string): string {

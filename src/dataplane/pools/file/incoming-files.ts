@@ -1,10 +1,13 @@
 /**
  * Reads and writes what a pool has received of a volume: `POOL/incoming-VOLUME-ID/`.
  *
- *   data/            becomes the directory of the replica. It has the file `generation` only after a complete last pass
- *   snapshots/NAME/  becomes the directory of a snapshot. It has its description only when its data is complete
+ *   data/            becomes the directory of the replica. It has the file `generation` only after a
+ *                    complete last pass
+ *   snapshots/NAME/  becomes the directory of a snapshot. It has its description only when its data is
+ *                    complete
  *
- * `data` is created first and adopted first. So a directory without it is empty, or belongs to a replica that exists.
+ * `data` is created first and adopted first. So a directory without it is empty, or belongs to a replica that
+ * exists.
  */
 import { lstat, mkdir, readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -112,7 +115,9 @@ export class IncomingFiles {
     return this.#erase(this.directoryOf(name));
   }
 
-  /** Gives the replica its data and its snapshots (`Transfers.adopt`), or completes an interrupted attempt. */
+  /**
+   * Gives the replica its data and its snapshots (`Transfers.adopt`), or completes an interrupted attempt.
+   */
   async adopt(staging: StagingArea): Promise<void> {
     if (await this.#has(this.#generation)) await this.#adoptData(staging);
     else if ((await this.#has(this.data)) || !(await this.hasReplica()))
@@ -160,7 +165,10 @@ export class IncomingFiles {
     return this.#erase(this.#root, [this.#snapshots]);
   }
 
-  /** True if the pool has a directory of the replica. An empty one does not count: Docker makes those for the mounts of a target. */
+  /**
+   * True if the pool has a directory of the replica. An empty one does not count: Docker makes those for the
+   * mounts of a target.
+   */
   async hasReplica(): Promise<boolean> {
     const directory = this.#paths.view(backingDirectory(this.#paths, this.#replica));
     return ((await this.#read(() => unlessMissing(readdir(directory)))) ?? []).length > 0;

@@ -1,4 +1,7 @@
-/** Lets the keeper copy and delete large files in a pool (plugin/roles/copy.h), because that may wait for the disk for ever. */
+/**
+ * Lets the keeper copy and delete large files in a pool (plugin/roles/copy.h), because that may wait for the
+ * disk for ever.
+ */
 import { rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
@@ -34,13 +37,17 @@ export interface Copy {
   synced(ctx: Ctx): Promise<void>;
 }
 
-/** After this long without a report, the plugin checks whether the disk answers. To share or sync a large file can take longer. */
+/**
+ * After this long without a report, the plugin checks whether the disk answers. To share or sync a large file
+ * can take longer.
+ */
 const SILENCE_MS = 10_000;
 const { EDQUOT, EFBIG, ELOOP, ENODATA, ENOSPC } = constants.errno;
 
 /**
  * Copies a file, and resolves when its source may change again. The copy stops when the context ends.
- * @throws `no_space` before the copy takes the reserve of the pool; `unavailable` without the keeper, or if the disk fails
+ * @throws `no_space` before the copy takes the reserve of the pool; `unavailable` without the keeper, or if
+ * the disk fails
  */
 export async function copyFile(ctx: Ctx, paths: PoolPaths, request: CopyRequest): Promise<Copy> {
   const { pool, source, directory, mode, minBytes = 0 } = request;
@@ -155,8 +162,8 @@ export function noKeeper(): AppError {
 }
 
 /**
- * Deletes a directory of a pool with all that it contains, however long that takes: a file system frees shared blocks one extent
- * after the other. Without the keeper, the plugin does it itself.
+ * Deletes a directory of a pool with all that it contains, however long that takes: a file system frees
+ * shared blocks one extent after the other. Without the keeper, the plugin does it itself.
  */
 export async function eraseDirectory(paths: PoolPaths, pool: string, directory: string): Promise<void> {
   if (!(await onPool(pool, () => hasEntry(directory)))) return;

@@ -1,4 +1,6 @@
-/** Where a file pool keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
+/**
+ * Where a file pool keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host.
+ */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
@@ -13,8 +15,10 @@ import type { ReplicaKey, TrashedReplica } from '../pool.js';
 export const BACKING_FILE = 'disk.img';
 
 /**
- * Returns the path of a directory that belongs to a replica. The disk of a pool can have other directories of the user.
- * @throws `invalid_argument` if a record or another host has given an ID or a name that the plugin never creates
+ * Returns the path of a directory that belongs to a replica. The disk of a pool can have other directories of
+ * the user.
+ * @throws `invalid_argument` if a record or another host has given an ID or a name that the plugin never
+ * creates
  */
 function inPool(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey, name: string): string {
   if (VOLUME_ID.test(volumeId)) return childOf(paths.pool(pool), name);
@@ -84,7 +88,9 @@ export function newUnfinishedDirectory(
   return inPool(paths, { pool, volumeId }, `unfinished-${volumeId}-${randomBytes(6).toString('hex')}`);
 }
 
-/** Returns the ID of the volume whose unfinished data is in the directory of a pool with this name, or null. */
+/**
+ * Returns the ID of the volume whose unfinished data is in the directory of a pool with this name, or null.
+ */
 export function volumeOfUnfinished(name: string): string | null {
   return UNFINISHED_NAME.exec(name)?.[1] ?? null;
 }
@@ -97,7 +103,10 @@ export function parseTrashName(name: string): Pick<TrashedReplica, 'volumeId' | 
 
 const MOVED_NAME = /^moved-(v[a-z0-9]{9})-([1-9]\d{0,14})-([^@]+)@(.+)$/;
 
-/** The directory of a replica that a move has marked: `moved-ID-GENERATION-POOL@NODE`, with the values of its successor. */
+/**
+ * The directory of a replica that a move has marked: `moved-ID-GENERATION-POOL@NODE`, with the values of its
+ * successor.
+ */
 export function movedDirectory(
   paths: Pick<HostPaths, 'pool'>,
   { pool, volumeId, successor }: MovedReplica,

@@ -1,4 +1,7 @@
-/** Remembers the claims on each pool (pools/claims.ts), so that `diskOf` can subtract them without reading any file. */
+/**
+ * Remembers the claims on each pool (pools/claims.ts), so that `diskOf` can subtract them without reading any
+ * file.
+ */
 import type { Claim, ClaimedBytes } from '../claims.js';
 
 /** A claim that has not been released. */
@@ -81,7 +84,10 @@ export class PoolLedger {
   }
 }
 
-/** By the directory of the pool. All readers of a pool's space must see the same claims, also those that have no `Pools`. */
+/**
+ * By the directory of the pool. All readers of a pool's space must see the same claims, also those that have
+ * no `Pools`.
+ */
 const ledgers = new Map<string, PoolLedger>();
 
 /** Returns the ledger of the pool in this directory. It is empty if the pool has another disk than before. */

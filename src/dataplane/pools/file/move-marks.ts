@@ -1,6 +1,6 @@
 /**
- * The marks of moves in a file pool (pools/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
- * name is the whole mark, and no role or device finds the backing file any more.
+ * The marks of moves in a file pool (pools/move-marks.ts). The directory of a moved replica is renamed, as
+ * for the trash: its new name is the whole mark, and no role or device finds the backing file any more.
  */
 import { readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * Finds loop devices that other programs have made from a volume's backing file, for example because somebody has mounted disk.img to
- * look into it. Such a device holds no lock, and together with a container it destroys the file system.
+ * Finds loop devices that other programs have made from a volume's backing file, for example because somebody
+ * has mounted disk.img to look into it. Such a device holds no lock, and together with a container it
+ * destroys the file system.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
@@ -80,8 +81,9 @@ function usedByDevice(file: string, device: string): AppError {
 }
 
 /**
- * Finds a loop device of another program on the backing file. `identity`: of the backing file (pools/file/identity.ts).
- * `isFresh`: lists the devices again. Returns the path of the device; null: there is none.
+ * Finds a loop device of another program on the backing file. `identity`: of the backing file
+ * (pools/file/identity.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there
+ * is none.
  */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,

@@ -11,7 +11,10 @@ import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../
 import { backingDirectory } from './layout.js';
 import { claimedBytesOn } from './ledger.js';
 
-/** Runs a call to a pool, with a time limit. Use it for each such call: other pools still work if the disk of one does not answer. */
+/**
+ * Runs a call to a pool, with a time limit. Use it for each such call: other pools still work if the disk of
+ * one does not answer.
+ */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
   return onDisk(`pool ${pool}`, operation);
 }
@@ -24,8 +27,8 @@ export function readFromPool<T>(pool: string, read: () => Promise<T>): Promise<T
 }
 
 /**
- * Identifies a file until the next boot: the numbers of its device and its inode. Copies of a whole disk have the same inode
- * numbers. Null: there is no such file.
+ * Identifies a file until the next boot: the numbers of its device and its inode. Copies of a whole disk have
+ * the same inode numbers. Null: there is no such file.
  */
 export async function identify(file: string): Promise<string | null> {
   const found = await lstat(file, { bigint: true }).catch((reason: unknown) => {
@@ -146,7 +149,8 @@ export async function requireDirectory(paths: HostPaths, pool: string): Promise<
 const FAILED = new Set(['ro', 'emergency_ro', 'shutdown']);
 
 /**
- * Checks the file system of a pool. One that has failed still shows its files and its free space, from the cache.
+ * Checks the file system of a pool. One that has failed still shows its files and its free space, from the
+ * cache.
  * @throws `unavailable`
  */
 export async function rejectFailedPool(paths: HostPaths, pool: string, read = readMounts): Promise<void> {

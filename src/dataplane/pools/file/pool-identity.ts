@@ -1,8 +1,10 @@
 /**
- * Decides whether the directory of a pool is that pool, and not the mountpoint of its missing disk or the disk of another pool.
+ * Decides whether the directory of a pool is that pool, and not the mountpoint of its missing disk or the
+ * disk of another pool.
  *
- * A pool has a marker with its ID. The host remembers that ID, and whether the pool has a disk of its own. The marker alone is not
- * enough: after `cp -a` the mountpoint has the same one, and after `mv POOL/* NEW/` only the mountpoint has it.
+ * A pool has a marker with its ID. The host remembers that ID, and whether the pool has a disk of its own.
+ * The marker alone is not enough: after `cp -a` the mountpoint has the same one, and after `mv POOL/* NEW/`
+ * only the mountpoint has it.
  *
  * None of the files that have an ID needs a sync: if one is lost or damaged, a pool with data gets a new ID.
  */
@@ -19,8 +21,8 @@ import { type PoolPaths, probePool } from './pool-probe.js';
 import { onPool, poolError, readFromPool, requireDirectory } from './pool-directory.js';
 
 /**
- * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is mounted at the pool. Each hides
- * those before it.
+ * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is
+ * mounted at the pool. Each hides those before it.
  */
 const DISKS = ['state', 'pools', 'own'] as const;
 type Disk = (typeof DISKS)[number];
@@ -136,8 +138,9 @@ async function rejectMountpoint(paths: PoolPaths, pool: string, { disk }: PoolFa
 }
 
 /**
- * Checks that a new disk hides no files in use. The check in `inspect` is not enough, because the disk may have been mounted just
- * after it. Returns false if this check fails, or the disk has gone meanwhile. The next use of the pool then checks again.
+ * Checks that a new disk hides no files in use. The check in `inspect` is not enough, because the disk may
+ * have been mounted just after it. Returns false if this check fails, or the disk has gone meanwhile. The
+ * next use of the pool then checks again.
  * @throws like `rejectCovered`
  */
 async function confirmDisk(paths: PoolPaths, pool: string, disk: Disk): Promise<boolean> {

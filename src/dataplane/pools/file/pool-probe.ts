@@ -1,8 +1,9 @@
 /**
  * Lets the keeper write to a pool before the plugin does.
  *
- * While a disk does not answer or its file system is frozen, the kernel blocks each process that writes to it. Not even SIGKILL ends
- * such a process, and the plugin could neither stop nor start again. So the keeper writes first (vsm/keeper.ts).
+ * While a disk does not answer or its file system is frozen, the kernel blocks each process that writes to
+ * it. Not even SIGKILL ends such a process, and the plugin could neither stop nor start again. So the keeper
+ * writes first (vsm/keeper.ts).
  */
 import { AppError } from '../../../errors.js';
 import { onDisk } from '../../../lib/on-disk.js';
@@ -23,7 +24,10 @@ export interface PoolPaths extends HostPaths, Partial<Pick<Mounter, 'letKeeperWr
   readonly rejectCovered?: (pool: string) => Promise<'clear' | 'unknown'>;
 }
 
-/** How long a success counts: a disk that fails within this time can still block the plugin. A sync is expensive. */
+/**
+ * How long a success counts: a disk that fails within this time can still block the plugin. A sync is
+ * expensive.
+ */
 const VALID_MS = { write: 250, sync: 2000 };
 const ANSWER_MS = 1000;
 const POLL_MS = 100;
@@ -35,7 +39,8 @@ type Probe = 'write' | 'sync';
 const succeeded = new Map<string, number>();
 
 /**
- * Waits until the keeper has written to the pool. Call it before each write to a pool, with `sync` if you are going to sync.
+ * Waits until the keeper has written to the pool. Call it before each write to a pool, with `sync` if you are
+ * going to sync.
  * @throws `unavailable` if the pool's disk does not answer
  */
 export async function probePool(paths: PoolPaths, pool: string, probe: Probe = 'write'): Promise<void> {
@@ -72,7 +77,8 @@ async function letKeeperWrite(paths: PoolPaths, pool: string, probe: Probe): Pro
   for (let asked = ask(); ;) {
     const answer = await Promise.race([asked, sleep(ANSWER_MS)]);
     if (answer !== undefined && answer !== 'busy') return answer === 'done';
-    // An earlier probe still waits for the disk. Another process would only wait as well, and nothing could end it.
+    // An earlier probe still waits for the disk. Another process would only wait as well, and nothing could
+    // end it.
     if (answer === 'busy') asked = sleep(POLL_MS).then(ask);
     // A write to the former disk may never end.
     if ((await identify(directory)) !== disk)

@@ -33,8 +33,9 @@ async function rejectLink(directory: string, hostDirectory: string): Promise<voi
 }
 
 /**
- * btrfs writes changed blocks to new places, so a volume in a full pool could not even overwrite its own files. This disables
- * that for an empty file, or for all files that are created in a directory later, and with it their checksums and compression.
+ * btrfs writes changed blocks to new places, so a volume in a full pool could not even overwrite its own
+ * files. This disables that for an empty file, or for all files that are created in a directory later, and
+ * with it their checksums and compression.
  */
 export async function overwriteInPlace(ctx: Ctx, file: string): Promise<void> {
   if ((await statfs(file)).type !== BTRFS_MAGIC) return;

@@ -94,7 +94,10 @@ async function finishExchange(paths: PoolPaths, replica: Replica, kept: Snapshot
   await writeToPool(paths, replica.pool, grow, 'sync');
 }
 
-/** Checks a snapshot for an exchange (`Snapshots.exchangeClaim`). No rollback of the replica may run meanwhile. */
+/**
+ * Checks a snapshot for an exchange (`Snapshots.exchangeClaim`). No rollback of the replica may run
+ * meanwhile.
+ */
 export async function exchangeClaim(
   parts: RollbackParts,
   replica: Replica,
@@ -115,17 +118,24 @@ export async function exchangeClaim(
   const live = await count(paths.view(backingFile(paths, replica)));
   const next = await count(source);
   if (live === null || next === null) return null;
-  // Even a single snapshot can seem to share more: xfs on Linux 7.3 reports some blocks as shared until the pool is mounted again.
+  // Even a single snapshot can seem to share more: xfs on Linux 7.3 reports some blocks as shared until the
+  // pool is mounted again.
   return next.shared <= live.shared ? 0 : next.shared;
 }
 
-/** Deletes the directories that rollbacks have left, and that are no snapshots. No rollback of the replica may run meanwhile. */
+/**
+ * Deletes the directories that rollbacks have left, and that are no snapshots. No rollback of the replica may
+ * run meanwhile.
+ */
 export async function dropPendingRollbacks(paths: PoolPaths, replica: ReplicaKey): Promise<void> {
   for (const { isPending, snapshot } of await readEntries(paths, replica))
     if (isPending) await eraseSnapshot(paths, replica, snapshot.name);
 }
 
-/** Frees all blocks of the live data (`Snapshots.wipe`). A crash can leave it too small, which a rollback accepts. */
+/**
+ * Frees all blocks of the live data (`Snapshots.wipe`). A crash can leave it too small, which a rollback
+ * accepts.
+ */
 export async function wipe(ctx: Ctx, { paths, mounter }: RollbackParts, replica: Replica): Promise<void> {
   await requirePoolOf(paths, replica);
   const live = paths.view(backingFile(paths, replica));
@@ -152,7 +162,10 @@ interface NextDataSource {
   readonly recipe: string;
 }
 
-/** Accepts live data that is overwritten, outdated or too small: a rollback is the remedy for that, and it keeps the data. */
+/**
+ * Accepts live data that is overwritten, outdated or too small: a rollback is the remedy for that, and it
+ * keeps the data.
+ */
 async function readNextDataSource(paths: PoolPaths, replica: Replica, name: string): Promise<NextDataSource> {
   await requirePoolOf(paths, replica);
   const { file, snapshot } = await findData(paths, replica, name);
@@ -245,7 +258,10 @@ interface KeepRequest {
   readonly identity: string;
 }
 
-/** Returns true if the kept data shares no blocks. Where the pool cannot share them, the live file itself is kept, to save a copy. */
+/**
+ * Returns true if the kept data shares no blocks. Where the pool cannot share them, the live file itself is
+ * kept, to save a copy.
+ */
 async function keepLiveData(
   ctx: Ctx,
   { paths, mounter }: RollbackParts,
@@ -265,8 +281,9 @@ async function keepLiveData(
 }
 
 /**
- * Gives the live file a second name. Returns false if the pool has no hard links, or if the file has another name, through which a
- * target could change the snapshot. It checks the new name, because a target can replace the old one at any time.
+ * Gives the live file a second name. Returns false if the pool has no hard links, or if the file has another
+ * name, through which a target could change the snapshot. It checks the new name, because a target can
+ * replace the old one at any time.
  */
 async function linkIfAlone(live: string, kept: string, identity: string): Promise<boolean> {
   await link(live, kept).catch(() => undefined);

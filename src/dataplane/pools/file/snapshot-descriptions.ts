@@ -1,4 +1,7 @@
-/** Reads the files that describe snapshots. It remembers them, because each command lists all snapshots of a volume several times. */
+/**
+ * Reads the files that describe snapshots. It remembers them, because each command lists all snapshots of a
+ * volume several times.
+ */
 import { lstat, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
@@ -25,7 +28,10 @@ interface Known {
 /** Directory with the snapshots of a volume -> name of a snapshot -> its description. */
 const known = new Map<string, Map<string, Known>>();
 
-/** Returns the description in the directory of a snapshot; undefined if it is missing or damaged. Reads it only if it has changed. */
+/**
+ * Returns the description in the directory of a snapshot; undefined if it is missing or damaged. Reads it
+ * only if it has changed.
+ */
 export async function readSnapshotDescription(directory: string): Promise<Description | undefined> {
   const file = path.join(directory, DESCRIPTION_FILE);
   const found = await unlessMissing(lstat(file));

@@ -1,6 +1,6 @@
 /**
- * Reads and writes the directories of snapshots: `POOL/snapshots-VOLUME-ID/NAME/`, with the data and its description. No target sees
- * them. Each appears and disappears by one rename, so none is ever half there.
+ * Reads and writes the directories of snapshots: `POOL/snapshots-VOLUME-ID/NAME/`, with the data and its
+ * description. No target sees them. Each appears and disappears by one rename, so none is ever half there.
  */
 import { lstat, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -30,7 +30,10 @@ import {
 } from './snapshot-descriptions.js';
 import type { StagingArea } from './staging.js';
 
-/** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
+/**
+ * The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist
+ * yet (rollback.ts).
+ */
 export const NEXT_FILE = 'next.img';
 /** A disk that hangs blocks this many threads of the plugin. */
 const READS_AT_ONCE = 4;
@@ -55,7 +58,10 @@ export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string)
   return path.join(paths.view(snapshotsDirectory(paths, replica)), parseSnapshotName(name));
 }
 
-/** Reads the directories of all snapshots of a replica, the oldest first. Each has its own time limit, because there may be many. */
+/**
+ * Reads the directories of all snapshots of a replica, the oldest first. Each has its own time limit, because
+ * there may be many.
+ */
 export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
@@ -119,7 +125,10 @@ function asManual(snapshot: Snapshot): Snapshot {
   return { ...snapshot, kind: 'manual', operation: '', periods: undefined, project: undefined };
 }
 
-/** A damaged description must not hide good data. Such a snapshot counts as the oldest one, and no schedule removes it. */
+/**
+ * A damaged description must not hide good data. Such a snapshot counts as the oldest one, and no schedule
+ * removes it.
+ */
 async function describeByData(directory: string, name: string): Promise<SnapshotEntry | null> {
   const data = await unlessMissing(lstat(path.join(directory, BACKING_FILE)));
   if (data === null) return null;
@@ -185,7 +194,10 @@ export interface Draft {
   readonly replacedGeneration?: number;
 }
 
-/** Makes a draft the newest snapshot of its replica. No other call may change the snapshots of the replica meanwhile. */
+/**
+ * Makes a draft the newest snapshot of its replica. No other call may change the snapshots of the replica
+ * meanwhile.
+ */
 export async function publish(paths: PoolPaths, replica: ReplicaKey, draft: Draft): Promise<Snapshot> {
   const { directory, label, isCopy, replacedGeneration } = draft;
   const { pool } = replica;
@@ -226,8 +238,8 @@ export function syncSnapshots(paths: PoolPaths, replica: ReplicaKey): Promise<vo
 }
 
 /**
- * Takes a snapshot out of the list for good, and returns the directory that is still to be erased. In a pool that is too full for a
- * rename, it deletes the snapshot in its place.
+ * Takes a snapshot out of the list for good, and returns the directory that is still to be erased. In a pool
+ * that is too full for a rename, it deletes the snapshot in its place.
  */
 export async function withdraw(paths: PoolPaths, replica: ReplicaKey, name: string): Promise<string> {
   const directory = directoryOf(paths, replica, name);
@@ -292,8 +304,8 @@ export async function moveAside(
 }
 
 /**
- * Returns how much space a replica takes together with its snapshots. If they share blocks, that is only a lower bound: to find out
- * what each has alone would mean to read all of their extents.
+ * Returns how much space a replica takes together with its snapshots. If they share blocks, that is only a
+ * lower bound: to find out what each has alone would mean to read all of their extents.
  */
 export async function addSnapshotBytes(
   paths: HostPaths,

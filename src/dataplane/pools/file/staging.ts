@@ -1,6 +1,7 @@
 /**
- * Gives out the staging directories in which snapshots, rollbacks and clones are built: `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process
- * knows which of them are in use. All others are leftovers of a crash or of a deletion, and never have the only copy of any data.
+ * Gives out the staging directories in which snapshots, rollbacks and clones are built:
+ * `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process knows which of them are in use. All others are
+ * leftovers of a crash or of a deletion, and never have the only copy of any data.
  */
 import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -17,7 +18,9 @@ export interface StagingDirectory extends AsyncDisposable {
   readonly directory: string;
 }
 
-/** How long a caller waits for the space of erased data. A large file that shares its blocks can take minutes. */
+/**
+ * How long a caller waits for the space of erased data. A large file that shares its blocks can take minutes.
+ */
 const ERASE_WAIT_MS = 2000;
 
 export class StagingArea {
@@ -59,14 +62,20 @@ export class StagingArea {
     }
   }
 
-  /** Erases a staging directory, and goes on in the background if that takes long. Never rejects: a sweep retries. */
+  /**
+   * Erases a staging directory, and goes on in the background if that takes long. Never rejects: a sweep
+   * retries.
+   */
   async erase(pool: string, directory: string): Promise<void> {
     const timer = new AbortController();
     await Promise.race([this.#erase(pool, directory), sleep(ERASE_WAIT_MS, timer.signal)]);
     timer.abort();
   }
 
-  /** Erases the leftovers in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
+  /**
+   * Erases the leftovers in a pool. It reads the pool only at the first call, and after a failure. Never
+   * rejects.
+   */
   sweep(pool: string): Promise<void> {
     const sweep = this.#swept.get(pool) ?? this.#sweep(pool);
     this.#swept.set(pool, sweep);
@@ -100,7 +109,8 @@ export interface Staged {
 const EXPIRY_MS = 6 * 3_600_000;
 
 /**
- * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete. It discards work that no operation continues, for example because the host that runs it has died.
+ * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete.
+ * It discards work that no operation continues, for example because the host that runs it has died.
  */
 export class StagedItems<T extends Staged> {
   readonly #items = new Map<string, { readonly item: T; readonly expiry: NodeJS.Timeout }>();

@@ -1,4 +1,7 @@
-/** Lets the keeper send and receive one file (plugin/roles/transfer.h). The plugin relays the bytes, and does not look at them. */
+/**
+ * Lets the keeper send and receive one file (plugin/roles/transfer.h). The plugin relays the bytes, and does
+ * not look at them.
+ */
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
 import path from 'node:path';
@@ -36,7 +39,10 @@ export interface FileReceiveRequest {
   readonly progress: (doneBytes: number) => void;
 }
 
-/** Starts a sender, and returns its connection. That closes when the context ends, or when the disk stops answering. */
+/**
+ * Starts a sender, and returns its connection. That closes when the context ends, or when the disk stops
+ * answering.
+ */
 export async function sendFile(ctx: Ctx, paths: PoolPaths, request: FileSendRequest): Promise<Duplex> {
   const { pool, file, sizeBytes, isFinal } = request;
   const command = `send ${isFinal ? 'final' : 'live'} ${String(sizeBytes)}`;
@@ -51,8 +57,10 @@ export async function sendFile(ctx: Ctx, paths: PoolPaths, request: FileSendRequ
 }
 
 /**
- * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the number of bytes transferred.
- * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper or a disk fails
+ * Makes a file equal to that of the sender. Resolves when it is on the disk and was read back, with the
+ * number of bytes transferred.
+ * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper
+ * or a disk fails
  */
 export async function receiveFile(ctx: Ctx, paths: PoolPaths, request: FileReceiveRequest): Promise<number> {
   const { pool, directory, sizeBytes, isThick } = request;

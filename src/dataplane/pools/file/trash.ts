@@ -1,6 +1,6 @@
 /**
- * The trash of a file pool. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
- * no space, and takes the directory out of reach of the volume's target.
+ * The trash of a file pool. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is
+ * one atomic step, needs no space, and takes the directory out of reach of the volume's target.
  */
 import { lstat, mkdir, readdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -97,7 +97,9 @@ export async function findInTrash(paths: HostPaths, replica: ReplicaKey): Promis
   return newest === undefined ? null : readEntry(paths, newest);
 }
 
-/** Implements `Pool.listTrash`. A damaged directory does not hide the others, whose space the pool may need. */
+/**
+ * Implements `Pool.listTrash`. A damaged directory does not hide the others, whose space the pool may need.
+ */
 export async function listTrash(paths: HostPaths, pool: string): Promise<TrashedReplica[]> {
   const found: (TrashedReplica | null)[] = [];
   for (const entry of await listEntries(paths, pool))
@@ -125,7 +127,10 @@ export async function purge(paths: PoolPaths, replica: ReplicaKey): Promise<void
   await deleteFromTrash(paths, replica);
 }
 
-/** Waits until the disk counts purged data as free space (`Pool.awaitRelease`). xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
+/**
+ * Waits until the disk counts purged data as free space (`Pool.awaitRelease`). xfs frees the blocks of a
+ * deleted file in the background, and btrfs at its next commit.
+ */
 export async function awaitRelease(
   ctx: Ctx,
   paths: HostPaths,
@@ -160,7 +165,10 @@ async function listEntries(paths: HostPaths, pool: string, onlyId?: string): Pro
   return entries.sort(oldestFirst);
 }
 
-/** Each directory has its own time limit. With one for all, a large trash on a slow disk would make its pool look stuck. */
+/**
+ * Each directory has its own time limit. With one for all, a large trash on a slow disk would make its pool
+ * look stuck.
+ */
 async function readEntry(paths: HostPaths, entry: Entry): Promise<TrashedReplica | null> {
   const { pool, location } = entry;
   const contents = await readFromPool(pool, () => readContents(paths.view(location)));

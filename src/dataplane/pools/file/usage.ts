@@ -43,8 +43,8 @@ async function measure(file: string): Promise<ReplicaUsage> {
 }
 
 /**
- * How much space a file system keeps for itself without writing to it: it is not free, but takes no space in the pool. Depends only
- * on mkfs, so it is also correct while the file system is mounted.
+ * How much space a file system keeps for itself without writing to it: it is not free, but takes no space in
+ * the pool. Depends only on mkfs, so it is also correct while the file system is mounted.
  */
 export function idleBytes(head: Buffer): number {
   const bytes = claimedIdleBytes(head);
@@ -59,8 +59,8 @@ function claimedIdleBytes(head: Buffer): number {
 }
 
 /**
- * The tables of inodes that no file uses, and space into which the block group descriptors can grow. Not the journal: ext4
- * writes to all of it, one block after the other (fs/ext4/ext4.h, struct ext4_super_block).
+ * The tables of inodes that no file uses, and space into which the block group descriptors can grow. Not the
+ * journal: ext4 writes to all of it, one block after the other (fs/ext4/ext4.h, struct ext4_super_block).
  */
 function ext4IdleBytes(superblock: Buffer): number {
   const at = (offset: number) => superblock.readUInt32LE(offset);
@@ -81,8 +81,9 @@ const XFS_HEADER_BYTES = 56;
 const XFS_MIN_BLOCK_BYTES = 512;
 
 /**
- * xfs takes from the free space what its B-trees need at most, and a reserve for transactions (struct xfs_dsb; the functions
- * xfs_default_resblks, xfs_finobt_calc_reserves, xfs_refcountbt_calc_reserves and xfs_rmapbt_calc_reserves).
+ * xfs takes from the free space what its B-trees need at most, and a reserve for transactions (struct
+ * xfs_dsb; the functions xfs_default_resblks, xfs_finobt_calc_reserves, xfs_refcountbt_calc_reserves and
+ * xfs_rmapbt_calc_reserves).
  */
 function xfsIdleBytes(head: Buffer): number {
   const blockBytes = head.readUInt32BE(4);

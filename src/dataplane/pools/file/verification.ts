@@ -91,7 +91,10 @@ const RESTORE =
   'Running containers may still have the original file open, and its data is lost when they stop: copy the data out of them ' +
   `first (${COPY_OUT}), then restore the file`;
 
-/** A backup of the backing file alone leaves the generation as it is, so only its size shows that it is from before a resize. */
+/**
+ * A backup of the backing file alone leaves the generation as it is, so only its size shows that it is from
+ * before a resize.
+ */
 function tooSmall({ generation, sizeBytes }: Replica, file: string, foundBytes: number): AppError {
   const size = String(sizeBytes);
   const text = `the volume's backing file ${file} has ${String(foundBytes)} bytes instead of ${size}. ${RESTORE}`;

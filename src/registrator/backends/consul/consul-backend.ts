@@ -1,9 +1,9 @@
 /**
  * Registers the services of one owner at the Consul agent of this host, and keeps them registered.
  *
- * The backend lists the services of the agent, and decides for each one whether to register or remove it (registration.ts). It
- * checks all services when all wanted values are known, and every 30 s: a restarted agent may have lost services, and another
- * program may have released an ID that this owner wants.
+ * The backend lists the services of the agent, and decides for each one whether to register or remove it
+ * (registration.ts). It checks all services when all wanted values are known, and every 30 s: a restarted
+ * agent may have lost services, and another program may have released an ID that this owner wants.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
@@ -23,9 +23,13 @@ import {
 
 export interface ConsulBackendOptions extends StoreBackendOptions {
   readonly agent: Pick<ConsulAgent, 'services' | 'register' | 'deregister' | 'close' | 'tokenDigest'>;
-  /** Identifies this registrator. Unique among all programs that use the agent, and the same after a restart. */
+  /**
+   * Identifies this registrator. Unique among all programs that use the agent, and the same after a restart.
+   */
   readonly owner: string;
-  /** Recognizes services of another registrator, to take them over. Missing: those services stay unchanged. */
+  /**
+   * Recognizes services of another registrator, to take them over. Missing: those services stay unchanged.
+   */
   readonly isFormer?: IsFormer | undefined;
   readonly resyncMs?: number;
 }
@@ -84,8 +88,8 @@ export class ConsulBackend extends StoreBackend {
   }
 
   /**
-   * The services of an earlier process that nobody wants now. The sidecar proxies of wanted services are not among them: Consul
-   * copies the Meta of the service, and removes both together.
+   * The services of an earlier process that nobody wants now. The sidecar proxies of wanted services are not
+   * among them: Consul copies the Meta of the service, and removes both together.
    */
   #leftovers(services: ReadonlyMap<string, AgentService>): string[] {
     return [...services]
@@ -140,7 +144,8 @@ export class ConsulBackend extends StoreBackend {
     else this.foreign.delete(key);
     if (kind === 'register' || kind === 'deregister') this.writes += 1;
     if (wanted && kind !== 'foreign') this.#registered.add(key);
-    // Do not forget the service after `register`: it may have become unwanted during the call, and then has to be removed.
+    // Do not forget the service after `register`: it may have become unwanted during the call, and then has
+    // to be removed.
     if (kind !== 'register') this.forgetRemoved(key);
   }
 

@@ -1,8 +1,9 @@
 /**
  * Decides what to do about a service at the Consul agent: register, deregister or nothing. Pure functions.
  *
- * A mark in the Meta of a service shows that this registrator owns it. The agent does not list all fields of a registration,
- * for example its checks. So the Meta also has a digest of the whole registration, which shows whether it has changed.
+ * A mark in the Meta of a service shows that this registrator owns it. The agent does not list all fields of
+ * a registration, for example its checks. So the Meta also has a digest of the whole registration, which
+ * shows whether it has changed.
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -17,8 +18,9 @@ export const marks = {
   source: 'openebs-source',
   digest: 'openebs-digest',
   /**
-   * Tells which token has registered the service. The agent uses that token for all later changes of the catalog, even for the
-   * removal, and fails silently when the token is revoked. So a service has to be registered again with each new token.
+   * Tells which token has registered the service. The agent uses that token for all later changes of the
+   * catalog, even for the removal, and fails silently when the token is revoked. So a service has to be
+   * registered again with each new token.
    */
   token: 'openebs-login',
 } as const;
@@ -93,15 +95,18 @@ export interface Found {
   readonly isReturning?: boolean;
 }
 
-/** True for a service of another registrator that this one replaces. The service is then updated or removed. */
+/**
+ * True for a service of another registrator that this one replaces. The service is then updated or removed.
+ */
 export type IsFormer = (id: string, isWanted: boolean) => boolean;
 
 /**
- * Accepts the services of gliderlabs/registrator on this host. Their IDs are `HOST:CONTAINER:PORT`, with `:udp` at the end for
- * UDP. If a container sets the ID with SERVICE_ID, the ID looks different, and the service is never taken over.
+ * Accepts the services of gliderlabs/registrator on this host. Their IDs are `HOST:CONTAINER:PORT`, with
+ * `:udp` at the end for UDP. If a container sets the ID with SERVICE_ID, the ID looks different, and the
+ * service is never taken over.
  *
- * An unwanted service is removed only if its container does not run. Otherwise the service stays, because it is unknown why no
- * policy wants it.
+ * An unwanted service is removed only if its container does not run. Otherwise the service stays, because it
+ * is unknown why no policy wants it.
  */
 export function matchGliderlabsServices(hostname: string, mayRun: (container: string) => boolean): IsFormer {
   return (id, isWanted) => {
@@ -166,8 +171,8 @@ export function registrationOf(
 }
 
 /**
- * Registers the checks of a returning service as critical. Consul removed the service because it was critical for too long, so
- * the service must not count as healthy until its check passes.
+ * Registers the checks of a returning service as critical. Consul removed the service because it was critical
+ * for too long, so the service must not count as healthy until its check passes.
  */
 function asReturning({ Check, Checks }: z.infer<typeof shape>): object {
   const checkOf = (check: Readonly<Record<string, unknown>>) =>
@@ -187,7 +192,8 @@ export function parseService(value: string): z.infer<typeof shape> {
     );
     throw new AppError('invalid_argument', `invalid Consul service: ${problems.join('; ')}`);
   }
-  // Consul ignores the case of field names and uses the last of two equal ones, so an `id` could replace our `ID`.
+  // Consul ignores the case of field names and uses the last of two equal ones, so an `id` could replace our
+  // `ID`.
   for (const name of Object.keys(parsed.data)) {
     const field = FIELDS.find((one) => one.toLowerCase() === name.toLowerCase());
     if (field !== undefined && field !== name)

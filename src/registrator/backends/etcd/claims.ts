@@ -1,16 +1,18 @@
 /**
  * Decides what one owner has to write for one key. Pure functions.
  *
- * Several owners, usually the registrators of different hosts, may want the same key. Each writes a claim: a record of the
- * value that it wants, under a lease of its own. In the same transaction it sets the key to the merged value of all claims
- * (common.ts). So key and claims always match, except after a lease has expired: then the remaining owners correct the key.
+ * Several owners, usually the registrators of different hosts, may want the same key. Each writes a claim: a
+ * record of the value that it wants, under a lease of its own. In the same transaction it sets the key to the
+ * merged value of all claims (common.ts). So key and claims always match, except after a lease has expired:
+ * then the remaining owners correct the key.
  *
- * A key with one owner is under the lease of its claim, so both expire together. A key with more owners is under a shared
- * lease, which all of them renew, so that it stays when one of them stops. A marker under the same lease says that the key is
- * shared. When the last claim is gone, the first owner that notices removes key and marker.
+ * A key with one owner is under the lease of its claim, so both expire together. A key with more owners is
+ * under a shared lease, which all of them renew, so that it stays when one of them stops. A marker under the
+ * same lease says that the key is shared. When the last claim is gone, the first owner that notices removes
+ * key and marker.
  *
- * A key under any other lease, or under none, belongs to another program. It is neither changed nor removed, unless a claim has
- * `overwrite`. The claims stay, so that the key is written when it is free.
+ * A key under any other lease, or under none, belongs to another program. It is neither changed nor removed,
+ * unless a claim has `overwrite`. The claims stay, so that the key is written when it is free.
  */
 import { createHash } from 'node:crypto';
 import { keys } from '../../../cluster/state/keys.js';
@@ -138,9 +140,9 @@ function isForeignKey(key: string, { entry, claims }: KeyState, after: readonly 
 }
 
 /**
- * With these comparisons, the transaction fails if the state that led to it has changed. They contain only those claims of
- * other owners that decide the value: each host may have a claim, but etcd accepts few comparisons, and the removal of any
- * other claim does not change the value.
+ * With these comparisons, the transaction fails if the state that led to it has changed. They contain only
+ * those claims of other owners that decide the value: each host may have a claim, but etcd accepts few
+ * comparisons, and the removal of any other claim does not change the value.
  */
 function comparisons(key: string, seen: KeyState, own: StoredClaim | undefined): Comparison[] {
   const others = seen.claims.filter((claim) => claim !== own);
@@ -158,8 +160,9 @@ function comparisons(key: string, seen: KeyState, own: StoredClaim | undefined):
 }
 
 /**
- * An owner uses few leases, because the renewal of a lease costs the same for one key as for many. It uses more than one,
- * because etcd with user accounts checks the permissions for all keys of a lease at each write under it.
+ * An owner uses few leases, because the renewal of a lease costs the same for one key as for many. It uses
+ * more than one, because etcd with user accounts checks the permissions for all keys of a lease at each write
+ * under it.
  */
 const OWN_LEASES = 4;
 /** Enough for about 100,000 shared keys, each with its marker. Unused leases cost nothing. */

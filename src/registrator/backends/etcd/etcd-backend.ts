@@ -1,8 +1,8 @@
 /**
  * Registers the keys of one owner in etcd, and keeps them registered.
  *
- * A key is due when its wanted value or its state in etcd changes. One transaction writes many keys. If it fails because one of
- * them has changed, each key is read and written alone.
+ * A key is due when its wanted value or its state in etcd changes. One transaction writes many keys. If it
+ * fails because one of them has changed, each key is read and written alone.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
@@ -37,7 +37,10 @@ const CONCURRENT_WRITES = 8;
 const ATTEMPTS = 5;
 const CONFLICT_BACKOFF = { minMs: 40, maxMs: Infinity };
 
-/** The backend for etcd. claims.ts decides what to write for a key; this class groups the writes, and renews the leases. */
+/**
+ * The backend for etcd. claims.ts decides what to write for a key; this class groups the writes, and renews
+ * the leases.
+ */
 export class EtcdBackend extends StoreBackend {
   readonly #options: EtcdBackendOptions;
   readonly #view: RegistryView;
@@ -90,7 +93,8 @@ export class EtcdBackend extends StoreBackend {
   }
 
   protected async update(ctx: Ctx, due: readonly string[]): Promise<void> {
-    // A source whose key another owner has taken needs its fallback key. Tell it first, so that the removals below do not delete a fallback that is still needed.
+    // A source whose key another owner has taken needs its fallback key. Tell it first, so that the removals
+    // below do not delete a fallback that is still needed.
     for (const key of due) {
       const wanted = this.wanted.get(key);
       const seen = wanted?.onTaken && this.#view.stateOf(key);
@@ -137,7 +141,8 @@ export class EtcdBackend extends StoreBackend {
   }
 
   /**
-   * Records whether the owners want different values for the key, and tells a source with a fallback whether another owner has the key.
+   * Records whether the owners want different values for the key, and tells a source with a fallback whether
+   * another owner has the key.
    */
   #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {
     const { owner } = this.#options;
@@ -158,7 +163,10 @@ export class EtcdBackend extends StoreBackend {
     if (!update.transaction) this.rejected.delete(key);
   }
 
-  /** Takes over these leases if they exist, and grants them otherwise. A full store still renews those that exist. */
+  /**
+   * Takes over these leases if they exist, and grants them otherwise. A full store still renews those that
+   * exist.
+   */
   async #keepAlive(ctx: Ctx, leases: Iterable<string>): Promise<void> {
     const { state, leaseMs = LEASE_MS } = this.#options;
     const missing = [...leases].filter((id) => this.#leases.get(id)?.lost.aborted !== false);
@@ -185,7 +193,10 @@ export class EtcdBackend extends StoreBackend {
     else await forEachConcurrently(group, CONCURRENT_WRITES, ({ key }) => this.#writeAlone(ctx, key));
   }
 
-  /** Reads and writes one key. If etcd rejects it, records that and returns, so that it does not delay the other keys. */
+  /**
+   * Reads and writes one key. If etcd rejects it, records that and returns, so that it does not delay the
+   * other keys.
+   */
   async #writeAlone(ctx: Ctx, key: string): Promise<void> {
     try {
       for (let tries = 0; tries < ATTEMPTS; tries += 1) {
@@ -209,7 +220,10 @@ export class EtcdBackend extends StoreBackend {
     );
   }
 
-  /** Sends the transaction, and waits until the view shows it. Returns false if the keys have changed since they were read. */
+  /**
+   * Sends the transaction, and waits until the view shows it. Returns false if the keys have changed since
+   * they were read.
+   */
   async #transact(ctx: Ctx, transaction: Transaction): Promise<boolean> {
     const result = await this.#options.state.transact(ctx, transaction);
     if (!result.ok) return false;

@@ -1,8 +1,9 @@
 /**
- * Watches the registry in shared state: all claims, the markers of shared keys (claims.ts explains both), and the keys.
+ * Watches the registry in shared state: all claims, the markers of shared keys (claims.ts explains both), and
+ * the keys.
  *
- * One watch delivers claims and markers, and one per prefix delivers the keys, so their revisions may differ. That is safe:
- * a transaction fails if the state on which it is based has changed.
+ * One watch delivers claims and markers, and one per prefix delivers the keys, so their revisions may differ.
+ * That is safe: a transaction fails if the state on which it is based has changed.
  */
 import type { Ctx } from '../../../context.js';
 import { unlessAborted } from '../../../lib/sleep.js';
@@ -33,7 +34,10 @@ interface Watched {
   readonly watch: Watch;
 }
 
-/** The prefix to watch for a key: its first segment, or its first two if the key is below the plugin's own root. */
+/**
+ * The prefix to watch for a key: its first segment, or its first two if the key is below the plugin's own
+ * root.
+ */
 function prefixOf(key: string): string {
   return key.slice(0, key.indexOf('/', key.startsWith(keys.root) ? keys.root.length : 1) + 1);
 }
@@ -91,7 +95,10 @@ export class RegistryView {
     return this.#unloaded.size + Number(this.#registry.revision === null);
   }
 
-  /** The last known state of a key. Starts to watch the key if needed. Null until loaded: then `onChange` gets the key. */
+  /**
+   * The last known state of a key. Starts to watch the key if needed. Null until loaded: then `onChange` gets
+   * the key.
+   */
   stateOf(key: string): KeyState | null {
     const { revision } = this.#registry;
     if (this.#watch(prefixOf(key)).revision === null || revision === null) {
@@ -102,7 +109,10 @@ export class RegistryView {
     return { claims: parseClaims(claims?.values() ?? [], this.#log), entry, marker, revision };
   }
 
-  /** True if this owner has a claim for the key, or if the key is shared but has no claims left and so has to be removed. */
+  /**
+   * True if this owner has a claim for the key, or if the key is shared but has no claims left and so has to
+   * be removed.
+   */
   concerns(key: string, owner: string): boolean {
     const { marker, claims } = this.#known.get(key) ?? {};
     return claims?.has(keys.claim(key, owner)) === true || (!!marker && claims?.size === 0);

@@ -17,7 +17,10 @@ interface Group {
   chars: number;
 }
 
-/** Groups the writes, in order, so that each group fits into one transaction. A write that is too large gets a group of its own. */
+/**
+ * Groups the writes, in order, so that each group fits into one transaction. A write that is too large gets a
+ * group of its own.
+ */
 export function groupWrites(writes: readonly KeyWrite[]): KeyWrite[][] {
   const groups: Group[] = [];
   for (const write of writes) {

@@ -1,14 +1,15 @@
 /**
- * Translates a service into a registration for the Consul agent. The attributes of gliderlabs/registrator for checks
- * (SERVICE_CHECK_HTTP and so on) define the check. All other attributes become the service's Meta.
+ * Translates a service into a registration for the Consul agent. The attributes of gliderlabs/registrator for
+ * checks (SERVICE_CHECK_HTTP and so on) define the check. All other attributes become the service's Meta.
  *
  * Differences from gliderlabs/registrator:
  * - A shell runs check_cmd and check_script, because Consul no longer accepts a command line as one text.
  * - check_timeout applies to all checks that the agent runs.
- * - The values false, no and 0 turn an option off. Otherwise `check_tls_skip_verify=false` would skip the verification.
+ * - The values false, no and 0 turn an option off. Otherwise `check_tls_skip_verify=false` would skip the
+ *   verification.
  * - $SERVICE_IP and $SERVICE_PORT are also replaced in URLs.
- * - A service that Consul removed because of check_deregister_after is registered again while its container runs. It is
- *   critical until its check passes.
+ * - A service that Consul removed because of check_deregister_after is registered again while its container
+ *   runs. It is critical until its check passes.
  */
 import { few } from '../../../lib/text.js';
 import { MAX_META_VALUE, marks } from '../../backends/consul/registration.js';
@@ -110,8 +111,8 @@ export function checkOf(service: RegisteredService, container: CheckedContainer)
 
 const COMMANDS = new Set(['check_script', 'check_cmd']);
 /**
- * Replaces a check whose command is not allowed. Always critical, because nothing reports to this TTL check. Without a check,
- * Consul would treat the service as healthy.
+ * Replaces a check whose command is not allowed. Always critical, because nothing reports to this TTL check.
+ * Without a check, Consul would treat the service as healthy.
  */
 const FORBIDDEN: ConsulCheck = {
   TTL: '24h',
@@ -172,9 +173,10 @@ function withoutEmpty(check: ConsulCheck): ConsulCheck {
 }
 
 /**
- * The attributes as Meta, within the limits of Consul, which would otherwise reject the whole service. Characters that Consul
- * does not allow in a name become `_`. Values and names that are too long are left out, and so are names that are reserved for
- * Consul and the backend. If there are still too many entries, only the first ones by name are kept.
+ * The attributes as Meta, within the limits of Consul, which would otherwise reject the whole service.
+ * Characters that Consul does not allow in a name become `_`. Values and names that are too long are left
+ * out, and so are names that are reserved for Consul and the backend. If there are still too many entries,
+ * only the first ones by name are kept.
  */
 export function metaOf(attributes: RegisteredService['attributes']): Record<string, string> {
   const fitting = Object.entries(attributes)

@@ -1,8 +1,8 @@
 /**
- * Keys for Kontena's load balancer: the settings of each service, which are the same for all its containers, and an upstream
- * for each container. Containers choose the settings with labels and environment variables. Source of the layout and the
- * names: the policies `http` and `tcp` of Kontena's registrator. Without Kontena's overlay network, the upstream has the
- * container's address on a Docker network.
+ * Keys for Kontena's load balancer: the settings of each service, which are the same for all its containers,
+ * and an upstream for each container. Containers choose the settings with labels and environment variables.
+ * Source of the layout and the names: the policies `http` and `tcp` of Kontena's registrator. Without
+ * Kontena's overlay network, the upstream has the container's address on a Docker network.
  */
 import { z } from 'zod';
 import type { PolicyDefinition, ContainerOfSubject, Remarks, Subject } from '../policy.js';

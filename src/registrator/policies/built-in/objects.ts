@@ -1,4 +1,7 @@
-/** All objects of all kinds, by host, for other programs. The engine never returns the values of Swarm's secrets. */
+/**
+ * All objects of all kinds, by host, for other programs. The engine never returns the values of Swarm's
+ * secrets.
+ */
 import { z } from 'zod';
 import { ownVolumesOf } from '../../../docker/containers.js';
 import { type ObjectKind, objectKinds } from '../../../docker/objects.js';

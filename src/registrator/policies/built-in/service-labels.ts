@@ -6,10 +6,11 @@ import type { ContainerOfSubject } from '../policy.js';
 const FIELDS = ['name', 'id', 'tags', 'ignore'];
 
 /**
- * Reads the metadata that a container declares for its services, by the rules of gliderlabs/registrator. Labels and environment
- * variables have the same names: SERVICE_NAME, SERVICE_TAGS, SERVICE_ID, SERVICE_IGNORE and any other SERVICE_KEY apply to all
- * ports, SERVICE_80_NAME to one port, and SERVICE_53_UDP_NAME to one port and protocol. The most specific one counts; among
- * equally specific ones, a label overrides a variable.
+ * Reads the metadata that a container declares for its services, by the rules of gliderlabs/registrator.
+ * Labels and environment variables have the same names: SERVICE_NAME, SERVICE_TAGS, SERVICE_ID,
+ * SERVICE_IGNORE and any other SERVICE_KEY apply to all ports, SERVICE_80_NAME to one port, and
+ * SERVICE_53_UDP_NAME to one port and protocol. The most specific one counts; among equally specific ones, a
+ * label overrides a variable.
  */
 export function readDeclaredMetadata(
   { env }: Pick<ContainerOfSubject, 'env'>,
@@ -23,7 +24,8 @@ export function readDeclaredMetadata(
     items.filter((item) => item.port !== undefined),
     ({ port = 0 }) => port,
   );
-  // The common metadata counts once more for each port with metadata of its own, because it is processed again there.
+  // The common metadata counts once more for each port with metadata of its own, because it is processed
+  // again there.
   const chars = charsOf(items) + byPort.size * charsOf(common);
   return { common, byPort, shared: metadataFrom(common), chars };
 }
@@ -34,15 +36,18 @@ export interface DeclaredMetadata {
   readonly common: readonly Item[];
   /** The items for single ports. */
   readonly byPort: ReadonlyMap<number, readonly Item[]>;
-  /** The metadata of all ports that have no items of their own. There can be thousands of them, so they share this object. */
+  /**
+   * The metadata of all ports that have no items of their own. There can be thousands of them, so they share
+   * this object.
+   */
   readonly shared: ServiceMetadata;
   /** The number of characters that the plugin has to process. */
   readonly chars: number;
 }
 
 /**
- * The ports for which the container declares a service; an empty protocol stands for any. Other variables with a number, such as
- * SERVICE_1_URL, do not count.
+ * The ports for which the container declares a service; an empty protocol stands for any. Other variables
+ * with a number, such as SERVICE_1_URL, do not count.
  */
 export function declaredPorts({ byPort }: DeclaredMetadata): { port: number; protocol: string }[] {
   return [...byPort].flatMap(([port, items]) => {
@@ -75,13 +80,15 @@ export interface ServiceMetadata {
   readonly attributes: Readonly<Record<string, string>>;
   /** The keys that `attributes` leaves out. */
   readonly secrets: readonly string[];
-  /** The attributes that define a check. They include passwords, because the check would fail without them. */
+  /**
+   * The attributes that define a check. They include passwords, because the check would fail without them.
+   */
   readonly checks: Readonly<Record<string, string>>;
 }
 
 function metadataFrom(declared: readonly Item[]): ServiceMetadata {
-  // The map keeps the last item of each key, which is the most specific one. The sort is stable, so a label overrides an
-  // environment variable that is equally specific.
+  // The map keeps the last item of each key, which is the most specific one. The sort is stable, so a label
+  // overrides an environment variable that is equally specific.
   const all = new Map(
     declared.toSorted((a, b) => specificity(a) - specificity(b)).map((item) => [item.key, item]),
   );

@@ -1,10 +1,13 @@
 /**
- * Registers services of containers by the rules of gliderlabs/registrator: each published port of a running container is a
- * service. It has the name of the container's image, unless the container chooses another name (see `readDeclaredMetadata`).
+ * Registers services of containers by the rules of gliderlabs/registrator: each published port of a running
+ * container is a service. It has the name of the container's image, unless the container chooses another name
+ * (see `readDeclaredMetadata`).
  *
  * Differences from gliderlabs/registrator:
- * - An ID begins with the host's name, not with that of the registrator's container, which changes with each update.
- * - All bindings of a port are registered, not only the first. Those with the same published port count as one.
+ * - An ID begins with the host's name, not with that of the registrator's container, which changes with each
+ *   update.
+ * - All bindings of a port are registered, not only the first. Those with the same published port count as
+ *   one.
  * - A container is registered only while it is not paused and, if it has a health check, healthy.
  * - An ignored port has no influence on the names of the other services.
  * - Addresses may be IPv6.
@@ -13,7 +16,8 @@
  * - A port that is not exposed is registered if it is reachable, and the container declares a service for it.
  * - Replicas with the same SERVICE_ID are all registered.
  *
- * The option `compatible` restores the behaviour of gliderlabs/registrator for all but IDs, IPv6 and replicas.
+ * The option `compatible` restores the behaviour of gliderlabs/registrator for all but IDs, IPv6 and
+ * replicas.
  */
 import { z } from 'zod';
 import { isLoopback } from '../../../lib/addresses.js';
@@ -112,12 +116,18 @@ export const services: PolicyDefinition<ServicesConfig> = {
 /** The form of the IDs that this policy generates, for example `HOST:CONTAINER:PORT`. */
 const GENERATED_ID = /^[^:]+:[^:]+:\d+(:udp)?(:\d+)?$/;
 const MAX_SERVICES = 10_000;
-/** Limit for the SERVICE_ labels and variables of one container. They count once for each service that repeats them. */
+/**
+ * Limit for the SERVICE_ labels and variables of one container. They count once for each service that repeats
+ * them.
+ */
 const MAX_CHARS = 4 * 2 ** 20;
 /** How often a service repeats the name of its container, in its key, its ID and its value. */
 const NAMES_PER_SERVICE = 4;
 
-/** If a SERVICE_ID applies to several ports, all services except the first get their port added to the ID. So none is lost. */
+/**
+ * If a SERVICE_ID applies to several ports, all services except the first get their port added to the ID. So
+ * none is lost.
+ */
 function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): Record<string, unknown> {
   const entries = new Map<string, unknown>();
   for (const found of servicesOf(subject, given, remarks)) {
@@ -135,7 +145,10 @@ function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): R
   return Object.fromEntries(entries);
 }
 
-/** Returns the entry to use if a replica has taken the key. It is a function of its own, so that the closure does not keep the whole inspection in memory. */
+/**
+ * Returns the entry to use if a replica has taken the key. It is a function of its own, so that the closure
+ * does not keep the whole inspection in memory.
+ */
 function asReplica(containerId: string, service: RegisteredService, given: ServicesConfig) {
   return () => entryOf(containerId, { ...service, id: replicaId(service.id, containerId) }, given);
 }
@@ -183,7 +196,10 @@ interface Endpoint {
   readonly isFurther: boolean;
 }
 
-/** The exposed ports. Where no port has to be published, also those for which the container declares a service. */
+/**
+ * The exposed ports. Where no port has to be published, also those for which the container declares a
+ * service.
+ */
 function portsOf(
   { ports, hostNetwork }: ContainerOfSubject,
   declared: DeclaredMetadata,
@@ -234,7 +250,10 @@ function unreachableServices(
   ];
 }
 
-/** Decides whether the service at this endpoint is registered. Tells `remarks` why not, or what its registration lacks. */
+/**
+ * Decides whether the service at this endpoint is registered. Tells `remarks` why not, or what its
+ * registration lacks.
+ */
 function isRegistered(
   subject: Subject,
   { endpoint, metadata }: { readonly endpoint: Endpoint; readonly metadata: ServiceMetadata },
@@ -262,7 +281,10 @@ function isRegistered(
   return false;
 }
 
-/** Protects the volume driver, which runs in the same process: no container may block it with thousands of long services. */
+/**
+ * Protects the volume driver, which runs in the same process: no container may block it with thousands of
+ * long services.
+ */
 function checkSize(charsOfEach: readonly number[]): void {
   const ports = String(charsOfEach.length);
   if (charsOfEach.length > MAX_SERVICES)
@@ -314,8 +336,9 @@ function bindingsOf(
 }
 
 /**
- * A container port can be published at several host addresses with the same port number. Only the first of these bindings
- * counts. A binding to loopback counts only if there is no other, because other hosts cannot use it.
+ * A container port can be published at several host addresses with the same port number. Only the first of
+ * these bindings counts. A binding to loopback counts only if there is no other, because other hosts cannot
+ * use it.
  */
 function oneOfEachPort(bindings: PortOfSubject['published']): PortOfSubject['published'] {
   const sorted = bindings.toSorted((one, other) => Number(isLoopback(one.ip)) - Number(isLoopback(other.ip)));

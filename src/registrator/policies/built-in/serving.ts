@@ -1,4 +1,7 @@
-/** What the policies that register services have in common: when a container is registered, and at which address. */
+/**
+ * What the policies that register services have in common: when a container is registered, and at which
+ * address.
+ */
 import { createHash } from 'node:crypto';
 import { isIP, isIPv6 } from 'node:net';
 import { z } from 'zod';
@@ -37,8 +40,8 @@ const UNHEALTHY: Partial<Record<ContainerOfSubject['health'], string>> = {
 };
 
 /**
- * True for a container of `docker compose run`. It has the labels, variables and host name of its service, but runs another
- * command.
+ * True for a container of `docker compose run`. It has the labels, variables and host name of its service,
+ * but runs another command.
  */
 export function isOneOff(labels: Subject['labels']): boolean {
   return labels['com.docker.compose.oneoff']?.toLowerCase() === 'true';
@@ -50,7 +53,10 @@ export const NO_HOST_ADDRESS =
 
 type Networks = ContainerOfSubject['networks'];
 
-/** The first network by name. Swarm's network `ingress` counts only if there is no other: containers cannot use it. */
+/**
+ * The first network by name. Swarm's network `ingress` counts only if there is no other: containers cannot
+ * use it.
+ */
 export function firstNetwork(networks: Networks): string {
   const names = Object.keys(networks);
   return names.find((name) => name !== 'ingress') ?? names[0] ?? '';
@@ -77,8 +83,9 @@ export function notOnNetwork({ container }: Subject, name: string): string {
 type Bindings = ContainerOfSubject['ports'][number]['published'];
 
 /**
- * The bindings that are reachable at this address of the host. A binding to `::` is only for IPv6, and one to 0.0.0.0 only for
- * IPv4: the same port of the other family may belong to another container. A host name means IPv4, if the port has that.
+ * The bindings that are reachable at this address of the host. A binding to `::` is only for IPv6, and one to
+ * 0.0.0.0 only for IPv4: the same port of the other family may belong to another container. A host name means
+ * IPv4, if the port has that.
  */
 export function reachableAt(host: string, published: Bindings): Bindings {
   const [own, other] = isIPv6(host) ? ['::', '0.0.0.0'] : ['0.0.0.0', '::'];
@@ -136,10 +143,12 @@ export const ttlOption = {
 };
 
 /**
- * The key and the value of one address of a name, for CoreDNS and SkyDNS. These servers look up a name under a path: its labels
- * in reverse order and lower case. So `web.shop.internal` is /skydns/internal/shop/web. A label has up to 63 characters.
+ * The key and the value of one address of a name, for CoreDNS and SkyDNS. These servers look up a name under
+ * a path: its labels in reverse order and lower case. So `web.shop.internal` is /skydns/internal/shop/web. A
+ * label has up to 63 characters.
  *
- * They answer with all keys below that path, also with those of `api.web.shop.internal`, unless these are of another group.
+ * They answer with all keys below that path, also with those of `api.web.shop.internal`, unless these are of
+ * another group.
  * @param id tells the addresses of one name apart
  */
 export function dnsEntry(name: string, id: string, value: object): [key: string, value: object] {

@@ -1,6 +1,7 @@
 /**
- * DNS names for CoreDNS and SkyDNS: each running container under its hostname, as in Kontena's registrator. CoreDNS's plugin
- * etcd defines the layout: /skydns/<domain reversed>/<name>/<ID> = {"host": address, "ttl": seconds, "group": name}.
+ * DNS names for CoreDNS and SkyDNS: each running container under its hostname, as in Kontena's registrator.
+ * CoreDNS's plugin etcd defines the layout: /skydns/<domain reversed>/<name>/<ID> = {"host": address, "ttl":
+ * seconds, "group": name}.
  */
 import { z } from 'zod';
 import type { PolicyDefinition } from '../policy.js';

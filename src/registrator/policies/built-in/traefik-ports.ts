@@ -1,5 +1,6 @@
 /**
- * Finds the address at which other hosts reach the port in a Traefik label. If they cannot reach it, no other port is used instead: that port may belong to another program, which the label's router does not protect.
+ * Finds the address at which other hosts reach the port in a Traefik label. If they cannot reach it, no other
+ * port is used instead: that port may belong to another program, which the label's router does not protect.
  */
 import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
@@ -31,7 +32,10 @@ const MAX_NAME_CHARS = 200;
 
 const SET_LABEL = 'set the label loadbalancer.server.port of the service';
 
-/** The container that has the addresses and publishes the ports: with `network_mode: service:vpn`, that is `vpn`. */
+/**
+ * The container that has the addresses and publishes the ports: with `network_mode: service:vpn`, that is
+ * `vpn`.
+ */
 function networkHolderOf(subject: Subject): Subject {
   if (networkOwnerOf(subject.inspect) === null) return subject;
   const owner = policySubjectOf('container', '', asObject(subject.inspect['NetworkOwner']), subject.node);
@@ -128,7 +132,8 @@ function defaultPortOf(subject: Subject, transport: string): number | Unreachabl
   const [lowest] = portsOf(subject, transport);
   if (!lowest)
     return { problem: `the container exposes no ${transport} port: ${SET_LABEL}`, mayBeDummy: true };
-  // Containers that share a network namespace often cannot use the default ports of their images, so the exposed port may belong to another one.
+  // Containers that share a network namespace often cannot use the default ports of their images, so the
+  // exposed port may belong to another one.
   if (networkOwnerOf(subject.inspect) !== null)
     return {
       problem: `the container shares the network of another one, so its port is unknown: ${SET_LABEL}`,

@@ -1,6 +1,6 @@
 /**
- * Publishes the labels `traefik.*` of containers, with the addresses at which other hosts reach their ports. Each host that runs
- * this policy merges those of all hosts into a file for Traefik: traefik/files.ts.
+ * Publishes the labels `traefik.*` of containers, with the addresses at which other hosts reach their ports.
+ * Each host that runs this policy merges those of all hosts into a file for Traefik: traefik/files.ts.
  */
 import { z } from 'zod';
 import { isOwnContainer } from '../../../docker/container-labels.js';
@@ -85,8 +85,8 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
 };
 
 /**
- * Reports the labels of a Swarm service as having no effect. Only managers see the labels of a Swarm service, and its containers
- * do not have them.
+ * Reports the labels of a Swarm service as having no effect. Only managers see the labels of a Swarm service,
+ * and its containers do not have them.
  */
 function reportSwarmLabels(subject: Subject, given: TraefikConfig, remarks: Remarks): null {
   const { prefix, enable, labels } = ownLabels(subject, given);

@@ -5,7 +5,10 @@ import type { PolicyDefinition, Subject } from '../policy.js';
 
 const config = z.strictObject({});
 
-/** Details that only the plugin knows, not the engine. Without them the container is no target, whatever its labels say. */
+/**
+ * Details that only the plugin knows, not the engine. Without them the container is no target, whatever its
+ * labels say.
+ */
 const known = z.looseObject({
   volumeId: z.string(),
   iqn: z.string(),

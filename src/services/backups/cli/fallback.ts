@@ -37,7 +37,9 @@ function isOwnServer(server: string, host: Pick<NodeMessage, 'address' | 'hostna
   );
 }
 
-/** Returns the name or address in a URL of restic, such as `s3:https://host/bucket` or `sftp:user@host:/path`. */
+/**
+ * Returns the name or address in a URL of restic, such as `s3:https://host/bucket` or `sftp:user@host:/path`.
+ */
 function serverOf(url: string): string {
   const [, ipv6, name = ''] = /^\w+:(?:(?:https?:)?\/\/)?(?:[^@/]*@)?(?:\[(.*?)\]|([^:/]*))/.exec(url) ?? [];
   return ipv6 ?? name;

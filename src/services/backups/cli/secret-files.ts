@@ -2,7 +2,9 @@
 import { readFile } from 'node:fs/promises';
 import { type CommandContext, exitCodes, Failure } from '../../../cli/command.js';
 
-/** Reads one line from the file, or for `-` from standard input. Returns undefined if the option is not given. */
+/**
+ * Reads one line from the file, or for `-` from standard input. Returns undefined if the option is not given.
+ */
 export function readLine(option: string, file: string, context: CommandContext): Promise<string>;
 export function readLine(
   option: string,

@@ -37,7 +37,9 @@ export async function readStatus({ admin, documents }: StatusSources): Promise<S
   };
 }
 
-/** Reports backups and verifications that have failed or are overdue, and URLs that the plugin cannot call. */
+/**
+ * Reports backups and verifications that have failed or are overdue, and URLs that the plugin cannot call.
+ */
 export function* backupFindings(
   volumes: readonly VolumeMessage[],
   notifications: AnswerOf<'GET', '/v1/notifications'>['notifications'],

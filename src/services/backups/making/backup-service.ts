@@ -75,7 +75,8 @@ export class BackupService {
 
   /**
    * Begins the backup, or returns the same one if it runs already.
-   * @throws `not_found` for a missing volume, project or repository; `unavailable` if the host with the data does not run
+   * @throws `not_found` for a missing volume, project or repository; `unavailable` if the host with the data
+   * does not run
    */
   async begin(ctx: Ctx, request: NewBackup): Promise<OperationRecord> {
     const { allowsMissingFiles, maxHoldMs, name, type } = request;
@@ -107,7 +108,8 @@ export class BackupService {
   }
 
   /**
-   * Lets the schedule of a volume remove the backups that it keeps because of a sharp drop in size. Removes nothing itself.
+   * Lets the schedule of a volume remove the backups that it keeps because of a sharp drop in size. Removes
+   * nothing itself.
    * @param isForGood later drops do not count either
    * @throws `not_found`
    */

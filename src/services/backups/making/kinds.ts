@@ -57,7 +57,9 @@ export function manualBackupKind(deps: MakingDeps): BackupKind {
   };
 }
 
-/** Returns the kind of operation that backs up those of its volumes that are due, and applies their retention. */
+/**
+ * Returns the kind of operation that backs up those of its volumes that are due, and applies their retention.
+ */
 export function scheduledBackupKind(deps: MakingDeps): BackupKind {
   return {
     ...common,

@@ -80,7 +80,8 @@ export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRe
 }
 
 /**
- * Runs the commands that come before the snapshot, and then stops containers. Call `resumeContainers` afterwards, also if this fails.
+ * Runs the commands that come before the snapshot, and then stops containers. Call `resumeContainers`
+ * afterwards, also if this fails.
  */
 export async function prepareContainers(
   ctx: Ctx,

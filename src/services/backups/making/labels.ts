@@ -25,7 +25,8 @@ export interface BackupLabels extends Readonly<Record<Phase, LabeledCommand | nu
 const PREFIX = 'docker-volume-backup.';
 
 /**
- * Returns what the labels of a container ask of a backup. An image must not be able to stop its container, or to run commands as another user.
+ * Returns what the labels of a container ask of a backup. An image must not be able to stop its container, or
+ * to run commands as another user.
  * @param image its inspection; null if it was removed
  */
 export function backupLabelsOf(container: JsonObject, image: JsonObject | null): BackupLabels {

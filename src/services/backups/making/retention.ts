@@ -135,7 +135,10 @@ function surplusOf(schedule: Schedule, series: readonly SeriesBackup[]): SeriesB
   return [...counted.filter((one) => one.periods?.length === 0), ...expiredCopies(schedule, counted)];
 }
 
-/** If two backups count for the same day, only the later one keeps `daily` in its periods. The same goes for the other periods. */
+/**
+ * If two backups count for the same day, only the later one keeps `daily` in its periods. The same goes for
+ * the other periods.
+ */
 function withoutRepeatedPeriods(series: readonly SeriesBackup[]): SeriesBackup[] {
   const keyOf = ({ createdAt }: SeriesBackup, name: string) => {
     const period = periods.find((one) => one === name);
@@ -189,7 +192,10 @@ function dataBytesOf(backup: Backup): number {
   return hasFiles(backup) ? backup.sizeBytes : 0;
 }
 
-/** Returns the scheduled backups of a volume, the oldest first. `due` dates them, because the host that uploads may have another clock. */
+/**
+ * Returns the scheduled backups of a volume, the oldest first. `due` dates them, because the host that
+ * uploads may have another clock.
+ */
 function seriesOf(all: readonly Backup[], volume: VolumeRecord): SeriesBackup[] {
   const isOwn = ({ kind, lineage, source, type }: Backup) =>
     type === 'volume' && kind === 'schedule' && source === volume.id && lineage === lineageOf(volume);

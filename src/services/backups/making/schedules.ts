@@ -106,7 +106,8 @@ export class BackupSchedules implements Schedule {
   async #backUp(ctx: Ctx, volume: VolumeRecord, { failAlso, failures }: ScheduledAttempt): Promise<Outcome> {
     const { records } = this.#deps;
     try {
-      // Another volume of its project may be the cause, so after two failures this one is backed up separately.
+      // Another volume of its project may be the cause, so after two failures this one is backed up
+      // separately.
       const id = await this.#ask(ctx, volume, failures >= 2);
       const { state, volumes } = await this.#awaitEnd(ctx, id);
       for (const { name } of volumes) {

@@ -1,4 +1,7 @@
-/** Writes the copies of a private snapshot and the files of a project into a repository. Each host uploads what it stores. */
+/**
+ * Writes the copies of a private snapshot and the files of a project into a repository. Each host uploads
+ * what it stores.
+ */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';

@@ -17,7 +17,8 @@ import type { ReadProject } from './projects.js';
 type Files = Pick<Configuration, 'source' | 'files'>;
 
 /**
- * Compares the files of a project with those in its last backup. The paths from the repository are never opened.
+ * Compares the files of a project with those in its last backup. The paths from the repository are never
+ * opened.
  * @returns notes about the files that the project no longer names
  * @throws `conflict` if it still names a file that is gone. Otherwise retention would remove the last copy.
  */

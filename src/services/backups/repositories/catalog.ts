@@ -1,4 +1,7 @@
-/** Lists the backups in a repository on any host, also if the repository is a directory that only another host has. */
+/**
+ * Lists the backups in a repository on any host, also if the repository is a directory that only another host
+ * has.
+ */
 import { Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { z } from 'zod';

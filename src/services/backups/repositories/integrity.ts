@@ -87,7 +87,8 @@ export class Integrity {
   }
 
   /**
-   * Lets the next backups upload again what the repository has lost. That also heals older backups of the same data.
+   * Lets the next backups upload again what the repository has lost. That also heals older backups of the
+   * same data.
    * @throws `not_found`; RepositoryError
    */
   async repair(ctx: Ctx, name: string, removal: Removal): Promise<RepairResult> {

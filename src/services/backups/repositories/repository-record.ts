@@ -1,4 +1,6 @@
-/** The format of the record of a backup repository. The names of its secret fields make `redact` hide them. */
+/**
+ * The format of the record of a backup repository. The names of its secret fields make `redact` hide them.
+ */
 import { z } from 'zod';
 import { type Codec, codec } from '../../../cluster/state/codec.js';
 

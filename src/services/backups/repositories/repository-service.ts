@@ -133,7 +133,9 @@ export class RepositoryService {
     await this.#write(ctx, 'destroy', repository, unchanged(backupKeys.repository(name), entry));
   }
 
-  /** Returns the first 8 digits of the ID of each backup that does not expire because its volume has shrunk. */
+  /**
+   * Returns the first 8 digits of the ID of each backup that does not expire because its volume has shrunk.
+   */
   keptBackups(): Set<string> {
     const drops = this.#deps.records.volumes().flatMap((volume) => summaryOf(volume).drops ?? []);
     return new Set(drops.flatMap(({ kept }) => kept));

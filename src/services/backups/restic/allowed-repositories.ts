@@ -1,6 +1,6 @@
 /**
- * Decides which directories of this host may be repositories, and which repositories get the files of its projects. Any host can write
- * the record of a repository, so its URL is only a request.
+ * Decides which directories of this host may be repositories, and which repositories get the files of its
+ * projects. Any host can write the record of a repository, so its URL is only a request.
  */
 import { readFile } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';

@@ -1,10 +1,11 @@
 /**
  * Adds to restic what it lacks, with plugin/roles/BackupFiles.pm.
  *
- * - restic saves a snapshot even if it cannot read some files, and that does not show in the repository. So the job counts the files
- *   first, and a tag has that number.
- * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the job lists the sparse
- *   files, and a restore writes these itself. restic then finds their content in place, and sets only their owners and attributes.
+ * - restic saves a snapshot even if it cannot read some files, and that does not show in the repository. So
+ *   the job counts the files first, and a tag has that number.
+ * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the
+ *   job lists the sparse files, and a restore writes these itself. restic then finds their content in place,
+ *   and sets only their owners and attributes.
  */
 import { DATA_PATH, SPARSE_LIST_FILE } from '../format.js';
 import type { ResticCommand } from './commands.js';
@@ -34,7 +35,8 @@ export function surveyWrapper(otherFiles: number): string[] {
 }
 
 /**
- * Reads the list of a backup, and returns the sparse files at or below these paths of the volume. The most holes come first.
+ * Reads the list of a backup, and returns the sparse files at or below these paths of the volume. The most
+ * holes come first.
  * @param paths by default all
  */
 export function parseSparseFiles(text: string, paths: readonly string[] = ['/']): SparseFile[] {

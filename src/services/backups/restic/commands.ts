@@ -70,7 +70,8 @@ const EXIT_INTERRUPTED = 130;
 const CONFINED = { prefix: [MOUNTER, 'confine'], capabilities: ['SYS_ADMIN', 'SETPCAP'] };
 const PLAIN = { prefix: [], capabilities: [] };
 const ENVIRONMENT = {
-  // Each snapshot of a volume is mounted from another device. restic would store its number, and so find every directory changed.
+  // Each snapshot of a volume is mounted from another device. restic would store its number, and so find
+  // every directory changed.
   RESTIC_FEATURES: 'device-id-for-hardlinks=true',
   RESTIC_PROGRESS_FPS: '1',
 };

@@ -277,7 +277,10 @@ function markCommand(id: string): ResticCommand {
   };
 }
 
-/** Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and mode back. */
+/**
+ * Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and
+ * mode back.
+ */
 function restoreCommand(request: ResticRestoreRequest): ResticCommand {
   const { dataDirectory, deletesOthers = false, id, paths = ['/'], verifies = false } = request;
   if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');

@@ -1,4 +1,6 @@
-/** Reads the URL of a repository. It has restic's syntax, so that users can give the same one to plain restic. */
+/**
+ * Reads the URL of a repository. It has restic's syntax, so that users can give the same one to plain restic.
+ */
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 

@@ -85,7 +85,9 @@ function lacksFiles({ summary, tags }: z.infer<typeof snapshot>): boolean {
   return summary.total_files_processed < Number(expected) || tags.includes('repaired');
 }
 
-/** Reads the answer to `repair snapshots --dry-run`. Returns the short IDs of the snapshots that lack data. */
+/**
+ * Reads the answer to `repair snapshots --dry-run`. Returns the short IDs of the snapshots that lack data.
+ */
 export function parseDamagedIds(text: string): string[] {
   return text.split(/^(?=snapshot [0-9a-f]{8} of )/m).flatMap((part) => {
     const [, shortId] = /^snapshot ([0-9a-f]{8}) of /.exec(part) ?? [];

@@ -1,16 +1,17 @@
 /**
- * The contract of restic: what the plugin does with a repository, on this host. Each call runs jobs, and ends them when its signal
- * aborts.
+ * The contract of restic: what the plugin does with a repository, on this host. Each call runs jobs, and ends
+ * them when its signal aborts.
  *
  * GUARANTEES
  * - Nothing is written to another repository than the one whose ID the record has.
- * - Calls that only read take no lock unless they ask for one, so they also work with a repository that is full, read-only or locked.
+ * - Calls that only read take no lock unless they ask for one, so they also work with a repository that is
+ *   full, read-only or locked.
  * - Calls that write wait for the locks of others, and remove those of dead jobs.
  * - A repository that does not answer fails a call after a minute or a few.
  *
  * ERRORS
- * RepositoryError, which the runner of operations does not retry. `unavailable` means that the job was killed, or that the Docker
- * engine does not answer.
+ * RepositoryError, which the runner of operations does not retry. `unavailable` means that the job was
+ * killed, or that the Docker engine does not answer.
  */
 import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';
@@ -19,7 +20,10 @@ import type { RepositoryRecord } from '../repositories/repository-record.js';
 import type { Backup, BackupIdentity } from '../format.js';
 import type { BackupImage } from './image.js';
 
-/** A repository with its secrets. Never log it, and never put it into the parameters of an operation: use its name there. */
+/**
+ * A repository with its secrets. Never log it, and never put it into the parameters of an operation: use its
+ * name there.
+ */
 export type Repository = RepositoryRecord;
 
 const codes = {
@@ -42,7 +46,10 @@ const codes = {
 /** Why restic has failed. */
 export type RepositoryProblem = keyof typeof codes;
 
-/** A failure of restic. The message names the repository, the host, the cause and the remedy, and contains no secret. */
+/**
+ * A failure of restic. The message names the repository, the host, the cause and the remedy, and contains no
+ * secret.
+ */
 export class RepositoryError extends AppError {
   readonly problem: RepositoryProblem;
 
@@ -136,7 +143,10 @@ export interface FileRequest {
 export interface CheckRequest {
   /** Also downloads all data, and compares it with its checksums. */
   readonly readsData: boolean;
-  /** Takes directories and indexes from the cache of this host. It still finds files that the repository has lost, or cut short. */
+  /**
+   * Takes directories and indexes from the cache of this host. It still finds files that the repository has
+   * lost, or cut short.
+   */
   readonly usesCache?: boolean;
   /** Takes an exclusive lock. Without it, the repository can appear damaged while old backups are removed. */
   readonly locks: boolean;
@@ -147,11 +157,16 @@ export interface Restic {
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
-  /** Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them. */
+  /**
+   * Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them.
+   */
   restore(ctx: Ctx, repository: Repository, request: ResticRestoreRequest): Promise<RestoreTotals>;
   /** Returns the text of a file in a backup. */
   readFile(ctx: Ctx, repository: Repository, request: FileRequest): Promise<string>;
-  /** Returns those of these paths in the volume that its backup has, and for a directory also what is directly in it. */
+  /**
+   * Returns those of these paths in the volume that its backup has, and for a directory also what is directly
+   * in it.
+   */
   listFiles(ctx: Ctx, repository: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]>;
   /** Checks that the repository has everything that any of its backups needs. */
   check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void>;
@@ -160,10 +175,16 @@ export interface Restic {
    * @returns the first 8 digits of the ID of each backup that lacks data
    */
   repair(ctx: Ctx, repository: Repository): Promise<string[]>;
-  /** Takes a backup that may lack files out of `list`, also in an append-only repository. Returns false if that fails. */
+  /**
+   * Takes a backup that may lack files out of `list`, also in an append-only repository. Returns false if
+   * that fails.
+   */
   invalidate(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
   /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */
   forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void>;
-  /** Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day at most. */
+  /**
+   * Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day
+   * at most.
+   */
   prune(ctx: Ctx, repository: Repository): Promise<void>;
 }

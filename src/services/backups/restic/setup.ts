@@ -15,7 +15,10 @@ export interface RepositorySetup {
   identify(ctx: Ctx, repository: RepositoryAccess): Promise<string>;
   /** Creates a repository. restic refuses that where one exists. */
   create(ctx: Ctx, repository: RepositoryAccess): Promise<void>;
-  /** Asks an SFTP server for its public keys, and returns them as lines of known_hosts. Undefined for other repositories. */
+  /**
+   * Asks an SFTP server for its public keys, and returns them as lines of known_hosts. Undefined for other
+   * repositories.
+   */
   scanHostKeys(ctx: Ctx, repository: RepositoryAccess): Promise<string | undefined>;
 }
 

@@ -35,7 +35,8 @@ const CLOCK_TOLERANCE_MS = 10 * 60_000;
 
 /**
  * Chooses the newest backup of each selected volume, and the files of its project that belong to it.
- * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name; `invalid_argument`
+ * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name;
+ * `invalid_argument`
  */
 export function chooseBackups(inventory: BackupInventory, selection: Selection): ChosenBackups {
   const wanted = backupsOf(inventory.backups, selection);
@@ -72,7 +73,10 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   };
 }
 
-/** Returns the newest selected backup of each volume and project in `others`, if `own` has only older ones or none. */
+/**
+ * Returns the newest selected backup of each volume and project in `others`, if `own` has only older ones or
+ * none.
+ */
 export function newerBackups(
   own: readonly Backup[],
   others: readonly Backup[],
@@ -244,7 +248,10 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
   ].join('\n');
 }
 
-/** Prefers the files that were saved with the data: newer ones may name a version of the application that does not fit it. */
+/**
+ * Prefers the files that were saved with the data: newer ones may name a version of the application that does
+ * not fit it.
+ */
 function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
   const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
   return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);

@@ -96,7 +96,10 @@ export interface Recreation {
   readonly notes: readonly string[];
 }
 
-/** Adapts the description of a volume to a cluster that may have other pools and repositories than the former one. */
+/**
+ * Adapts the description of a volume to a cluster that may have other pools and repositories than the former
+ * one.
+ */
 export function recreationOf(
   backup: Backup,
   description: VolumeDescription,

@@ -1,4 +1,7 @@
-/** The operations that write the files of a backup: `restore` into a volume, and `extraction` into a directory of the host. */
+/**
+ * The operations that write the files of a backup: `restore` into a volume, and `extraction` into a directory
+ * of the host.
+ */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { Jobs } from '../../../dataplane/jobs/jobs.js';

@@ -86,7 +86,10 @@ export interface RestoreRequests {
    * @throws `not_found`; `invalid_argument`; `conflict` and `in_use` with the remedy; RepositoryError
    */
   plan(ctx: Ctx, request: RestoreRequest): Promise<RestorePlan>;
-  /** Begins the operation for one backup of a plan. It never replaces a volume that did not exist at the time of the plan. */
+  /**
+   * Begins the operation for one backup of a plan. It never replaces a volume that did not exist at the time
+   * of the plan.
+   */
   begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore>;
   /** Reads the backup of a project's files. */
   readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup>;

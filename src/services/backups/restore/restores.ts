@@ -263,7 +263,10 @@ export class Restores implements RestoreRequests {
     return repositories.known().find(({ name }) => name === wanted)?.name;
   }
 
-  /** Returns null for a volume that `--all` leaves alone. So users can repeat that command while their containers run. */
+  /**
+   * Returns null for a volume that `--all` leaves alone. So users can repeat that command while their
+   * containers run.
+   */
   async #planOne(ctx: Ctx, planning: Planning, backup: Backup): Promise<PlannedRestore | null> {
     const { request, repository } = planning;
     const open = { restic: this.#deps.restic, repository, backup };

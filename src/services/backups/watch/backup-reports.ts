@@ -7,17 +7,24 @@ import type { Repository } from '../restic/restic.js';
 import type { KnownBackup } from '../volume-fields.js';
 
 /**
- * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users have set. Each call can be
- * repeated, and ignores volumes that were removed. It rejects only if shared state is unavailable, never because of a URL.
+ * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users
+ * have set. Each call can be repeated, and ignores volumes that were removed. It rejects only if shared state
+ * is unavailable, never because of a URL.
  */
 export interface BackupReports {
   /** Call it once for the whole run, when the repository has all of it. */
   backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void>;
   /** Call it also if a schedule cannot begin the backup, but not for a cancellation. */
   backupFailed(ctx: Ctx, run: FailedRun): Promise<void>;
-  /** Call it when a schedule has removed the old backups of these volumes, or has failed to for this reason. It calls no URL. */
+  /**
+   * Call it when a schedule has removed the old backups of these volumes, or has failed to for this reason.
+   * It calls no URL.
+   */
   retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void>;
-  /** Call it after each check of the repository with this name. `damage` is the error's message, or null if it is intact. */
+  /**
+   * Call it after each check of the repository with this name. `damage` is the error's message, or null if it
+   * is intact.
+   */
   repositoryChecked(ctx: Ctx, repository: string, damage: string | null): Promise<void>;
   /** Call it after each scheduled backup with all sharp drops of the volume. It announces the new ones. */
   dropsFound(

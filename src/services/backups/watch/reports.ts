@@ -1,4 +1,7 @@
-/** Writes the ends of backups, restores and verifications into the records of their volumes, and announces them. */
+/**
+ * Writes the ends of backups, restores and verifications into the records of their volumes, and announces
+ * them.
+ */
 import type { Ctx } from '../../../context.js';
 import type { OwnEvents } from '../../../docker/own-events.js';
 import { hasCode } from '../../../errors.js';

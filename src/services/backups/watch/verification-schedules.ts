@@ -1,7 +1,9 @@
 /**
- * Begins the verifications of the option `backup-verify`, on the controller of each volume, one after the other.
+ * Begins the verifications of the option `backup-verify`, on the controller of each volume, one after the
+ * other.
  *
- * INVARIANT: the summary in the volume's record says what is due. So while nothing is, a check reads only from memory.
+ * INVARIANT: the summary in the volume's record says what is due. So while nothing is, a check reads only
+ * from memory.
  */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';

@@ -1,4 +1,6 @@
-/** Keeps the temporary volume of a verification from taking the space that the other volumes of its pool need. */
+/**
+ * Keeps the temporary volume of a verification from taking the space that the other volumes of its pool need.
+ */
 import type { Ctx } from '../../../context.js';
 import { shortfallOf } from '../../../dataplane/pools/pool-space.js';
 import type { Pool } from '../../../dataplane/pools/pool.js';

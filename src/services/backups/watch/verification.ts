@@ -1,9 +1,11 @@
 /**
- * The operation that proves a backup: it checks the repository, restores the last backup of a volume into a temporary volume, and
- * compares each file there with the checksums that the backup has taken from the original.
+ * The operation that proves a backup: it checks the repository, restores the last backup of a volume into a
+ * temporary volume, and compares each file there with the checksums that the backup has taken from the
+ * original.
  *
  * INVARIANTS
- * - It neither reserves nor reads the volume, and writes nothing to the repository, except a lock to confirm damage.
+ * - It neither reserves nor reads the volume, and writes nothing to the repository, except a lock to confirm
+ *   damage.
  * - No container can mount the temporary volume, and it is deleted however the operation ends.
  * - It leaves the other volumes of the pool half of their space (verification-space.ts).
  */
@@ -66,7 +68,10 @@ export interface VerificationRequest {
 export const VERIFICATION = 'verification';
 
 const MAX_DESCRIPTION_BYTES = 2 ** 20;
-/** The options that decide whether the files fit into the volume. The others would take space, or start schedules. */
+/**
+ * The options that decide whether the files fit into the volume. The others would take space, or start
+ * schedules.
+ */
 const KEPT_OPTIONS = ['size', 'fs', 'mkfs', 'mount'];
 const TEMPORARY_OPTIONS = { provision: 'thin', backup: 'none', snapshots: 'none' };
 /** Placeholder options for choosing the host, which happens before the size of the backup is known. */

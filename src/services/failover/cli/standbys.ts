@@ -9,7 +9,8 @@ const NOT_ASKED = 'none: needs the label openebs.failover=true';
 const NO_FIGURES = ['', '', ''];
 
 /**
- * Adds the host and the standby to each row, and rows for the single containers and the projects of other hosts.
+ * Adds the host and the standby to each row, and rows for the single containers and the projects of other
+ * hosts.
  * @param rows the name and three figures of each project of this host
  */
 export function withStandbys(rows: readonly Row[], { failovers, host }: FailoversMessage): Row[] {

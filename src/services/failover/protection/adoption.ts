@@ -11,7 +11,10 @@ import { evictionFrom } from '../takeover/evictions.js';
 import { newRecord, type LocalProject } from './record-changes.js';
 import { failoverKeys } from '../keys.js';
 
-/** Takes the record, and evicts the old host. Otherwise that host or its standby would start older containers on the newer data. */
+/**
+ * Takes the record, and evicts the old host. Otherwise that host or its standby would start older containers
+ * on the newer data.
+ */
 export async function adoptIfStartedByHand(ctx: Ctx, deps: FailoverDeps, local: LocalProject): Promise<void> {
   const { failovers, node, records } = deps;
   const known = failovers.get(local.name);

@@ -39,7 +39,9 @@ export interface StandbyChoice {
 /** Why a host has not become the standby. */
 interface Refusal {
   readonly reasons: readonly string[];
-  /** True if it did not answer or a copy failed, so that it may still be able to start the bundle that it has. */
+  /**
+   * True if it did not answer or a copy failed, so that it may still be able to start the bundle that it has.
+   */
   readonly isInconclusive: boolean;
 }
 
@@ -90,7 +92,10 @@ export async function chooseStandby(
   return none(problems, keepsStandby ? record : null);
 }
 
-/** A host that stores a volume of the project comes last, because the project could not fail over again from there. */
+/**
+ * A host that stores a volume of the project comes last, because the project could not fail over again from
+ * there.
+ */
 async function rankCandidates(
   ctx: Ctx,
   deps: ProtectionDeps,

@@ -6,7 +6,10 @@ import type { FailoverDeps } from '../deps.js';
 export interface ProtectionDeps extends FailoverDeps {
   readonly link: Link;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
-  /** False while this host may have containers of the project that it has lost, or has not started since its boot. */
+  /**
+   * False while this host may have containers of the project that it has lost, or has not started since its
+   * boot.
+   */
   readonly isSettled: (name: string) => boolean;
   /** Rejects with the remedy unless this host has the Ceph client, or gets it now. */
   readonly prepareCephClient: (ctx: Ctx) => Promise<void>;

@@ -1,4 +1,7 @@
-/** Finds out whether this host could run a project of another one. It changes nothing, and calls no other host. */
+/**
+ * Finds out whether this host could run a project of another one. It changes nothing, and calls no other
+ * host.
+ */
 import { BlockList, isIPv6 } from 'node:net';
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';

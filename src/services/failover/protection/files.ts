@@ -1,4 +1,7 @@
-/** Collects the files of this host that go to the standby: small ones that a project mounts read-only, and those of Compose. */
+/**
+ * Collects the files of this host that go to the standby: small ones that a project mounts read-only, and
+ * those of Compose.
+ */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
@@ -98,7 +101,10 @@ function problemOfPath(path: string, kind: PathKind, isWritable: boolean): strin
   return kind === 'missing' ? `it mounts ${path}, which no longer exists: put it back` : null;
 }
 
-/** Reads the files that the labels of the containers name, and those that these name. A single container has none. */
+/**
+ * Reads the files that the labels of the containers name, and those that these name. A single container has
+ * none.
+ */
 export async function readComposeFiles(
   ctx: Ctx,
   deps: FailoverDeps,

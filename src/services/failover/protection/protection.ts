@@ -257,7 +257,10 @@ export class Protection {
   }
 }
 
-/** Returns path -> digest. A file outside of the project's directory may belong to the host, or to other projects too. */
+/**
+ * Returns path -> digest. A file outside of the project's directory may belong to the host, or to other
+ * projects too.
+ */
 async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<string, string>> {
   const { directory } = compose.source;
   const own = [...archives].filter(([path]) => directory !== '' && `${path}/`.startsWith(`${directory}/`));

@@ -95,7 +95,10 @@ function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean)
   return unlessEqual(record, { ...record, namesakes: isNamesake ? [...others, node].toSorted() : others });
 }
 
-/** Returns the record with a standby. It returns the same object if the project has changed or left since the search began. */
+/**
+ * Returns the record with a standby. It returns the same object if the project has changed or left since the
+ * search began.
+ */
 export function withAssignment(
   record: FailoverRecord | null,
   local: LocalProject,

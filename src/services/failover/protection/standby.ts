@@ -1,4 +1,7 @@
-/** What this host does as a standby before a failover: it answers checks, keeps bundles and images, and deletes those that are obsolete. */
+/**
+ * What this host does as a standby before a failover: it answers checks, keeps bundles and images, and
+ * deletes those that are obsolete.
+ */
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';

@@ -49,7 +49,10 @@ export interface HeldContainer {
 const FILE = '/var/lib/openebs/boot-hold.json';
 const CONFIG_FILE = 'config.v2.json';
 const FLAG = '"HasBeenStartedBefore":';
-/** The engine reads this as false. It is as long as `true`, so the change is one small write, which also works on a full disk. */
+/**
+ * The engine reads this as false. It is as long as `true`, so the change is one small write, which also works
+ * on a full disk.
+ */
 const CLEARED = 'null';
 
 /** Reads and changes the list, and the files of the engine. */
@@ -140,7 +143,9 @@ interface ConfigFile {
   readonly config: JsonObject;
 }
 
-/** Without the flags, a container that a user has stopped would count as held, and the plugin would start it. */
+/**
+ * Without the flags, a container that a user has stopped would count as held, and the plugin would start it.
+ */
 function hasKnownFormat(
   { ID, HasBeenStartedBefore, HasBeenManuallyStopped }: JsonObject,
   id: string,

@@ -23,7 +23,10 @@ import type { TakeoverDeps } from './deps.js';
 import { evictionFrom } from './evictions.js';
 import { failoverKeys } from '../keys.js';
 
-/** True if this host is next, and the host of the project has been unavailable for long enough, or cannot start it. It answers from memory. */
+/**
+ * True if this host is next, and the host of the project has been unavailable for long enough, or cannot
+ * start it. It answers from memory.
+ */
 export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
   const { cache, disks, failoverAfterMs, liveness, node } = deps;
   if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null)
@@ -85,7 +88,10 @@ export interface Transfer {
   readonly isFinal?: boolean;
 }
 
-/** Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition fails. */
+/**
+ * Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition
+ * fails.
+ */
 export async function transfer(
   ctx: Ctx,
   deps: TakeoverDeps,

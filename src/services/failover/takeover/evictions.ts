@@ -1,6 +1,6 @@
 /**
- * The records that tell a host which projects it has lost. They are separate from the record of the project, which may be gone, or may
- * have changed hands again, when that host returns.
+ * The records that tell a host which projects it has lost. They are separate from the record of the project,
+ * which may be gone, or may have changed hands again, when that host returns.
  */
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';

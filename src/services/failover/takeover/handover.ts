@@ -33,7 +33,10 @@ export class Handovers {
     return isNeeded;
   }
 
-  /** Asks Ceph once for each pool and standby, and hands over the projects that have been cut off for FAILOVER_AFTER. */
+  /**
+   * Asks Ceph once for each pool and standby, and hands over the projects that have been cut off for
+   * FAILOVER_AFTER.
+   */
   async check(ctx: Ctx): Promise<void> {
     const { failoverAfterMs, heartbeatMs, isCutOffFromPool } = this.#deps;
     const [beganMs, before] = [performance.now(), this.#cutOffSince];
@@ -97,7 +100,10 @@ function receiverOf(deps: TakeoverDeps, record: FailoverRecord): string | null {
   return !hasDeadDisk && areMountable(deps, record) ? to : null;
 }
 
-/** True if a disk of this host has failed for FAILOVER_AFTER, and another host can take this project. It answers from memory. */
+/**
+ * True if a disk of this host has failed for FAILOVER_AFTER, and another host can take this project. It
+ * answers from memory.
+ */
 export function mustLeaveDeadDisk(deps: TakeoverDeps, record: FailoverRecord): boolean {
   const { disks, failoverAfterMs, heartbeatMs } = deps;
   return disks.failingMs() >= heartbeatMs + failoverAfterMs && receiverOf(deps, record) !== null;
@@ -115,7 +121,10 @@ export async function leaveDeadDisk(ctx: Ctx, deps: TakeoverDeps): Promise<void>
   }
 }
 
-/** Returns the attachments that this host still has of a project which is starting on its new host. It answers from memory. */
+/**
+ * Returns the attachments that this host still has of a project which is starting on its new host. It answers
+ * from memory.
+ */
 export function attachmentsLeftBehind(
   { node, records }: TakeoverDeps,
   record: FailoverRecord,
@@ -129,7 +138,10 @@ export function attachmentsLeftBehind(
     .filter((one) => one.node === node);
 }
 
-/** Without its disk or its volumes, this host can neither stop the containers nor release the volumes. The new host fences it instead. */
+/**
+ * Without its disk or its volumes, this host can neither stop the containers nor release the volumes. The new
+ * host fences it instead.
+ */
 export async function handOverVolumes(ctx: Ctx, deps: TakeoverDeps, name: string): Promise<void> {
   const { failovers, records } = deps;
   const record = await failovers.fetch(ctx, name);

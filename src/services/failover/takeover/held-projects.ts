@@ -1,4 +1,7 @@
-/** Starts the containers that boot-hold.ts has held, if their project is still on this host. Also keeps the list for the next boot. */
+/**
+ * Starts the containers that boot-hold.ts has held, if their project is still on this host. Also keeps the
+ * list for the next boot.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -42,7 +45,10 @@ export class HeldProjects {
     return this.#waiting?.has(name) ?? true;
   }
 
-  /** @throws `unavailable` until this host has a heartbeat, etcd and the engine answer, and the volumes of the project can be mounted */
+  /**
+   * @throws `unavailable` until this host has a heartbeat, etcd and the engine answer, and the volumes of the
+   * project can be mounted
+   */
   async release(ctx: Ctx, name: string): Promise<void> {
     const { bootHold, engine } = this.#deps;
     const running = await this.#confirm(ctx, name).catch((cause: unknown) => {
@@ -78,7 +84,10 @@ export class HeldProjects {
     this.#waiting?.delete(name);
   }
 
-  /** Returns the containers that ran. Returns null if the project is on another host, or its takeover starts it. */
+  /**
+   * Returns the containers that ran. Returns null if the project is on another host, or its takeover starts
+   * it.
+   */
   async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
     const { duplicate, engine, failovers, node, records, state } = this.#deps;
     await engine.info(ctx);

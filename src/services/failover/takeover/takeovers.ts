@@ -23,7 +23,9 @@ import { failoverKeys } from '../keys.js';
 
 /** How many projects may start at the same time. More would overload a host that has its own work. */
 export const MAX_CONCURRENT_STARTS = 4;
-/** A start that takes longer than `slotMs` waits for a volume or a health check, and lets the next one begin. */
+/**
+ * A start that takes longer than `slotMs` waits for a volume or a health check, and lets the next one begin.
+ */
 const PACE = { pollMs: 1000, slotMs: 4000 };
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
@@ -89,7 +91,10 @@ export class Takeovers {
     this.#planning.add('');
   }
 
-  /** False while the containers of a project are held at boot, or belong to a project that has failed over. They must not be protected then. */
+  /**
+   * False while the containers of a project are held at boot, or belong to a project that has failed over.
+   * They must not be protected then.
+   */
   isSettled(name: string): boolean {
     const { cache, node } = this.#deps;
     return !this.#held.has(name) && cache.get(failoverKeys.projectEviction(node, name)) === null;
@@ -109,7 +114,9 @@ export class Takeovers {
     return { failover: `the plugin does not start ${names.map(titleOf).join(', ')} yet: ${error}` };
   }
 
-  /** Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects. */
+  /**
+   * Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects.
+   */
   async close(): Promise<void> {
     const { disks, duplicate, failoverPauseMs, failovers, node, state } = this.#deps;
     // A host with a dead disk will not be back soon.

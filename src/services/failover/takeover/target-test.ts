@@ -26,8 +26,8 @@ export function serveTargetTest(ctx: Ctx, deps: TargetTestDeps): void {
 }
 
 /**
- * Resolves with true if the volume stalls, and only the other host can connect to its target. So a target that is down or slow moves
- * nothing. While the volume works, this answers from memory.
+ * Resolves with true if the volume stalls, and only the other host can connect to its target. So a target
+ * that is down or slow moves nothing. While the volume works, this answers from memory.
  */
 export async function isCutOffFromTarget(
   ctx: Ctx,

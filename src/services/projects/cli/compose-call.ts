@@ -1,4 +1,7 @@
-/** Finds out which command of Compose has called the provider service. The protocol names only the project, so this reads the parent process. */
+/**
+ * Finds out which command of Compose has called the provider service. The protocol names only the project, so
+ * this reads the parent process.
+ */
 import { existsSync } from 'node:fs';
 import { readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
@@ -25,7 +28,9 @@ export interface ComposeCall {
   readonly isDryRun: boolean;
 }
 
-/** Returns the parent of this process, or null if that is not Compose: other programs have Compose built in. */
+/**
+ * Returns the parent of this process, or null if that is not Compose: other programs have Compose built in.
+ */
 export async function findCompose(): Promise<ComposeProcess | null> {
   const parent = `/proc/${String(process.ppid)}`;
   const program = await readlink(`${parent}/exe`).catch(() => '');

@@ -1,4 +1,7 @@
-/** Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute the hashes in its labels. */
+/**
+ * Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute
+ * the hashes in its labels.
+ */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
@@ -98,7 +101,8 @@ async function servicesOf(project: ComposeProject, model: JsonObject): Promise<S
     .map(([name, service]): [string, JsonObject] => [name, { ...asObject(service), depends_on: undefined }])
     .filter(([, service]) => !('provider' in service));
   const input = JSON.stringify({ ...model, services: Object.fromEntries(services) });
-  // With the files themselves, Compose 2 would leave the variables of `env_file` out of the hashes, unlike in its labels.
+  // With the files themselves, Compose 2 would leave the variables of `env_file` out of the hashes, unlike in
+  // its labels.
   const text = await askCompose(project, ['--profile=*', '--file=-', 'config', '--hash=*'], input);
   if (text === null) return null;
   const hashes = new Map(text.split('\n').map((line) => [line.split(' ')[0], line.split(' ')[1]]));
@@ -123,7 +127,10 @@ function copiedPathsOf(model: JsonObject, service: JsonObject): string[] {
   );
 }
 
-/** True if Compose changes the service before it computes the hash for the label, for example by the ID of another container. */
+/**
+ * True if Compose changes the service before it computes the hash for the label, for example by the ID of
+ * another container.
+ */
 function isCompletedByCompose(service: JsonObject): boolean {
   const modes = [service['network_mode'], service['ipc'], service['pid']].map(asText);
   return (

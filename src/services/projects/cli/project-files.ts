@@ -1,4 +1,7 @@
-/** Reads and restores the files of a Compose project. The command does that, because the plugin does not see the directories of users. */
+/**
+ * Reads and restores the files of a Compose project. The command does that, because the plugin does not see
+ * the directories of users.
+ */
 import { constants, type Stats } from 'node:fs';
 import {
   type FileHandle,
@@ -74,7 +77,10 @@ export interface RestoredFiles {
   readonly problems: readonly string[];
 }
 
-/** Gives each file its former content, owner and mode, and deletes those that did not exist. It continues after a failure. */
+/**
+ * Gives each file its former content, owner and mode, and deletes those that did not exist. It continues
+ * after a failure.
+ */
 export async function restoreFiles(files: readonly SavedFile[]): Promise<RestoredFiles> {
   const changed: string[] = [];
   const problems: string[] = [];
@@ -88,7 +94,10 @@ export async function restoreFiles(files: readonly SavedFile[]): Promise<Restore
   return { changed, problems };
 }
 
-/** Returns false if the file is right already. Root writes here, so a link that has changed must not lead it to another file. */
+/**
+ * Returns false if the file is right already. Root writes here, so a link that has changed must not lead it
+ * to another file.
+ */
 async function restore({ path: file, realPath, copy }: SavedFile): Promise<boolean> {
   const now = await readFile(file, MAX_BYTES);
   if (now.copy?.base64 === copy?.base64) return false;
@@ -105,7 +114,10 @@ async function restore({ path: file, realPath, copy }: SavedFile): Promise<boole
   return true;
 }
 
-/** Opens a directory whose path has no links. Creates it if it is missing, with these rights or with those of its parent. */
+/**
+ * Opens a directory whose path has no links. Creates it if it is missing, with these rights or with those of
+ * its parent.
+ */
 export async function openDirectory(realPath: string, rights?: FileRights): Promise<FileHandle> {
   const flags = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
   const found = await unlessMissing(open(realPath, flags));

@@ -1,6 +1,7 @@
 /**
- * The provider service `type: openebs`. Compose runs `docker-openebs compose --project-name=P up SERVICE` before it creates the services
- * that depend on it, and reads lines of JSON: https://github.com/docker/compose/blob/main/docs/extension.md
+ * The provider service `type: openebs`. Compose runs `docker-openebs compose --project-name=P up SERVICE`
+ * before it creates the services that depend on it, and reads lines of JSON:
+ * https://github.com/docker/compose/blob/main/docs/extension.md
  */
 import { parseArgs } from 'node:util';
 import type { InputOf } from '../../../admin/contract.js';
@@ -65,7 +66,10 @@ export interface ProviderProcess extends Pick<ProcessContext, 'print'> {
   connect(): Promise<CommandContext>;
 }
 
-/** The hidden command `compose`. Compose does not pass docker's own flags on, so they come from its command line. */
+/**
+ * The hidden command `compose`. Compose does not pass docker's own flags on, so they come from its command
+ * line.
+ */
 export const answerCompose: RunHidden = async (call) => {
   const compose = await findCompose();
   const provider: ProviderProcess = {
@@ -76,7 +80,8 @@ export const answerCompose: RunHidden = async (call) => {
 };
 
 /**
- * Answers a call of Compose. An error makes Compose stop before it changes the services that depend on the provider.
+ * Answers a call of Compose. An error makes Compose stop before it changes the services that depend on the
+ * provider.
  * @param args the arguments after `compose`
  * @param caller null if the parent process is not Compose
  */

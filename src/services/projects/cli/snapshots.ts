@@ -27,7 +27,10 @@ import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js
 import { type ComposeProject, readConfiguration } from './configuration.js';
 import { type RestoredFiles, restoreFiles } from './project-files.js';
 
-/** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
+/**
+ * Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of
+ * snapshots.
+ */
 export const CHANGE_TIMEOUT_MS = 5 * 60_000;
 /** A copy of a large volume takes hours. */
 export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
@@ -68,7 +71,10 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
   return { document: snapshot, text: `${snapshot.name}\n`, notes: snapshot.notes };
 };
 
-/** Runs `project rollback`. The plugin finishes the data and the containers without this command, but not the files. */
+/**
+ * Runs `project rollback`. The plugin finishes the data and the containers without this command, but not the
+ * files.
+ */
 export const rollBackProject: Run = async ({ names: [project = '', name] }, context) => {
   const view = await describeProject(context, project);
   const snapshot = chooseSnapshot(view, name);

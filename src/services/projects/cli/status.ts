@@ -1,4 +1,7 @@
-/** Finds the Compose projects whose snapshot, rollback or move is in progress or has failed, and the snapshots that cannot be used. */
+/**
+ * Finds the Compose projects whose snapshot, rollback or move is in progress or has failed, and the snapshots
+ * that cannot be used.
+ */
 import {
   type Documents,
   type Finding,
@@ -17,7 +20,10 @@ export async function readStatus({ documents, readSlow }: StatusSources): Promis
   return { findings: [...projectFindings(known, answer?.problems ?? [])] };
 }
 
-/** Reports the problems of this host's projects, and the last operation of each project, unless it has succeeded or was canceled. */
+/**
+ * Reports the problems of this host's projects, and the last operation of each project, unless it has
+ * succeeded or was canceled.
+ */
 function* projectFindings(
   { health, operations }: Documents,
   problems: readonly ProjectProblem[],

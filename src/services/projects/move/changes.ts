@@ -5,10 +5,16 @@ import { observeContainers } from '../observation.js';
 import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
 import type { ProjectMoveDeps, Plan } from './plan.js';
 
-/** Unlike the ID of the image, this label stays the same on another host. Compose 1 lacks it, but its hash covers the image. */
+/**
+ * Unlike the ID of the image, this label stays the same on another host. Compose 1 lacks it, but its hash
+ * covers the image.
+ */
 const IMAGE_LABEL = 'com.docker.compose.image';
 
-/** True if a host has a container that Compose has created with another configuration or image than the move knows. */
+/**
+ * True if a host has a container that Compose has created with another configuration or image than the move
+ * knows.
+ */
 export function isUpdated(saved: readonly SavedContainer[], now: readonly SavedContainer[]): boolean {
   const versionOf = ({ name, spec }: SavedContainer) =>
     JSON.stringify([name, labelsOf(spec)[HASH_LABEL], labelsOf(spec)[IMAGE_LABEL]]);

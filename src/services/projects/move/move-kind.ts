@@ -118,7 +118,10 @@ export function projectMoveKind(deps: ProjectMoveDeps): OperationKind<ProjectMov
   };
 }
 
-/** Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all of them. */
+/**
+ * Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all
+ * of them.
+ */
 export function projectGatheringKind(
   deps: ProjectMoveDeps,
 ): OperationKind<ProjectMoveParameters, Checkpoint> {
@@ -336,7 +339,10 @@ async function copyPath(
   await link.request(ctx, node, syncRoute, [path]);
 }
 
-/** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */
+/**
+ * The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a
+ * time.
+ */
 async function handOverHistory(
   ctx: Ctx,
   deps: ProjectMoveDeps,

@@ -1,6 +1,7 @@
 /**
- * What the old host knows about the move of a project. It is a file of that host, and not a checkpoint: it contains secrets, and
- * records that are restored from a state backup must not make the host forget that the project may run elsewhere.
+ * What the old host knows about the move of a project. It is a file of that host, and not a checkpoint: it
+ * contains secrets, and records that are restored from a state backup must not make the host forget that the
+ * project may run elsewhere.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';

@@ -133,7 +133,10 @@ export class ProjectMoves implements ProjectMoveRequests {
     });
   }
 
-  /** Returns the plan of a move that has stopped the project and lost its operation, for example by the restore of a state backup. */
+  /**
+   * Returns the plan of a move that has stopped the project and lost its operation, for example by the
+   * restore of a state backup.
+   */
   async #findUnfinished(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<Plan | null> {
     const plan = await findPlan(this.#deps, project);
     if (plan === null || plan.phase === 'copying') return null;

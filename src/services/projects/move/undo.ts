@@ -46,7 +46,10 @@ export async function undoMove(
   await deps.files.deleteMove(project);
 }
 
-/** While the new host may have the project, any error is retried. Otherwise the project would stay stopped for good. */
+/**
+ * While the new host may have the project, any error is retried. Otherwise the project would stay stopped for
+ * good.
+ */
 export async function isUndoRetried(
   deps: ProjectMoveDeps,
   project: string,

@@ -37,8 +37,8 @@ export async function packProject(
 }
 
 /**
- * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes, because an engine
- * mounts them when it creates a container.
+ * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes,
+ * because an engine mounts them when it creates a container.
  * @param bundle with the IDs that the images have on that engine
  */
 export async function unpackProject(ctx: Ctx, engine: DockerClient, bundle: Bundle): Promise<void> {

@@ -11,7 +11,10 @@ import { type Deployment, imagesOf, type Manifest } from '../manifest.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
 import type { SendingDeps } from './deps.js';
 
-/** The ID of an image on this host -> its ID on the other one. They differ if the engines store images in different ways. */
+/**
+ * The ID of an image on this host -> its ID on the other one. They differ if the engines store images in
+ * different ways.
+ */
 export type ImageIds = Readonly<Record<string, string>>;
 
 /** Asks for images on another host. */

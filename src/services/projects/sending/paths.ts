@@ -1,4 +1,7 @@
-/** Decides which files of this host go along with a project: its Compose files, and small ones that it mounts read-only. */
+/**
+ * Decides which files of this host go along with a project: its Compose files, and small ones that it mounts
+ * read-only.
+ */
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
@@ -8,7 +11,10 @@ import type { SendingDeps } from './deps.js';
 import { type PreflightFinding, loss, note, obstacle } from './findings.js';
 import type { Bundle } from './bundle.js';
 
-/** Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants those of that host. */
+/**
+ * Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants
+ * those of that host.
+ */
 export const OF_EACH_HOST =
   /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
 

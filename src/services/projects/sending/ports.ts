@@ -4,7 +4,10 @@ import type { EventEmitter } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
 import type { PublishedPort } from '../../../docker/container-spec.js';
 
-/** Returns why a container could not publish the port here, or null. Binding it also finds programs outside of Docker. */
+/**
+ * Returns why a container could not publish the port here, or null. Binding it also finds programs outside of
+ * Docker.
+ */
 export async function problemOfPort({ address, port, protocol }: PublishedPort): Promise<string | null> {
   const code = await tryToBind({ address: address || '0.0.0.0', port, protocol });
   if (code === 'EADDRINUSE') return `port ${String(port)}/${protocol} is in use`;

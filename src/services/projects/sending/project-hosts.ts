@@ -1,4 +1,7 @@
-/** The contract for the engines and files of the hosts of the cluster. It needs CLUSTER_API=on on the other host. */
+/**
+ * The contract for the engines and files of the hosts of the cluster. It needs CLUSTER_API=on on the other
+ * host.
+ */
 import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
@@ -14,9 +17,15 @@ export interface ProjectHosts {
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind>;
   /** Returns a file, or the files below a directory. Null if they have more than 1 MiB. */
   read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null>;
-  /** Copies what `read` can return from this host to the same path of another one, with owners, modes and missing parents. */
+  /**
+   * Copies what `read` can return from this host to the same path of another one, with owners, modes and
+   * missing parents.
+   */
   copyPath(ctx: Ctx, node: string, path: string): Promise<void>;
-  /** Returns a tar archive of a file or directory of this host, with owners and modes. Null if it has more than 1 MiB. */
+  /**
+   * Returns a tar archive of a file or directory of this host, with owners and modes. Null if it has more
+   * than 1 MiB.
+   */
   pack(ctx: Ctx, path: string): Promise<Buffer | null>;
   /** Like `pack`, for a directory without its content. */
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;

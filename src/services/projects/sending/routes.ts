@@ -123,8 +123,8 @@ export function requireSharedEngine({ node, records, sharesEngine }: SendingDeps
 }
 
 /**
- * Syncs files that the engine has written. It does not do that itself, so they would be empty after a power failure. Never rejects: some
- * file systems cannot sync a directory.
+ * Syncs files that the engine has written. It does not do that itself, so they would be empty after a power
+ * failure. Never rejects: some file systems cannot sync a directory.
  */
 export async function syncCopies(ctx: Ctx, deps: SendingDeps, paths: readonly string[]): Promise<void> {
   for (const path of paths)
@@ -133,7 +133,10 @@ export async function syncCopies(ctx: Ctx, deps: SendingDeps, paths: readonly st
     });
 }
 
-/** Adds snapshots and deployments to those that another host has of a project, and keeps their images there. It can be repeated. */
+/**
+ * Adds snapshots and deployments to those that another host has of a project, and keeps their images there.
+ * It can be repeated.
+ */
 export async function sendHistory(
   ctx: Ctx,
   { link }: SendingDeps,

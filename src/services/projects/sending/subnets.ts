@@ -16,7 +16,8 @@ type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
 const MAY_NAME_SUBNET = /\b(subnet|include)["']?\s*:/;
 
 /**
- * Removes the subnets from the networks of a project, if its Compose files prove that the engine has chosen them.
+ * Removes the subnets from the networks of a project, if its Compose files prove that the engine has chosen
+ * them.
  * @param texts those of the Compose files; undefined for one that cannot be read
  */
 export function withoutAutomaticSubnets(bundle: Bundle, texts: readonly (string | undefined)[]): Bundle {

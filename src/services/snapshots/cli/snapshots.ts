@@ -44,7 +44,10 @@ export const rollBack: Run<RollbackOptions> = async (
   return { document: rollback, text: `${volume}\n`, notes: [rollback.remark] };
 };
 
-/** Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of others. */
+/**
+ * Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of
+ * others.
+ */
 export const listSnapshots: Run<QuietOption> = async ({ names, options }, { admin }) => {
   const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));

@@ -1,4 +1,7 @@
-/** What `Restic` must do. restic.test.ts runs it with the fake, and campaign/backups/restic-contract.test.ts with the real program. */
+/**
+ * What `Restic` must do. restic.test.ts runs it with the fake, and campaign/backups/restic-contract.test.ts
+ * with the real program.
+ */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import {

@@ -1,4 +1,7 @@
-/** Two hosts in memory that make backups into one repository. The containers of `UndoCluster` can have labels and a project. */
+/**
+ * Two hosts in memory that make backups into one repository. The containers of `UndoCluster` can have labels
+ * and a project.
+ */
 import type { BackupResult, NewBackup } from '../../../../src/services/backups/making/backup-service.js';
 import { type Making, startMaking } from '../../../../src/services/backups/making/build.js';
 import type { MakingDeps } from '../../../../src/services/backups/making/deps.js';

@@ -1,4 +1,7 @@
-/** restic and its repositories in memory. Several hosts of a test can share one. It passes contract/services/backups/restic-contract.ts. */
+/**
+ * restic and its repositories in memory. Several hosts of a test can share one. It passes
+ * contract/services/backups/restic-contract.ts.
+ */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
 import type { Backup } from '../../../../src/services/backups/format.js';
@@ -66,7 +69,10 @@ export function fakeRepositories(all: readonly Repository[] = [fakeRepository()]
   };
 }
 
-/** Writes the record of a repository, so that the option `backup-repo` may name it. Resolves when the cache of a host has it. */
+/**
+ * Writes the record of a repository, so that the option `backup-repo` may name it. Resolves when the cache of
+ * a host has it.
+ */
 export async function recordRepository(
   ctx: Ctx,
   state: State,

@@ -32,7 +32,10 @@ import { clusterExtension } from '../../../../src/services/backups/records.js';
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';
 
-/** Its restores write the content of `/file` into the data of a volume. A download that fails leaves `incomplete` there. */
+/**
+ * Its restores write the content of `/file` into the data of a volume. A download that fails leaves
+ * `incomplete` there.
+ */
 class ContentRestic extends FakeRestic {
   write: (directory: string, content: string) => void = () => undefined;
 
@@ -107,7 +110,10 @@ export class RestoreCluster extends UndoCluster {
     });
   }
 
-  /** Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the user types that. */
+  /**
+   * Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the
+   * user types that.
+   */
   async restore(words: string, answer?: string): Promise<Output> {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
     const parsed = parseCommandLine(commandTable, ['backup', 'restore', ...words.split(' ')]);

@@ -1,8 +1,9 @@
 /**
- * The directories of a host in memory, for imports. They pass the same contract as the real ones (contract/services/imports/directories-contract.ts).
+ * The directories of a host in memory, for imports. They pass the same contract as the real ones
+ * (contract/services/imports/directories-contract.ts).
  *
- * A directory has one file with a text, or none if the text is empty. Texts that differ only in their case have the same size and time,
- * as after a write through a mapping.
+ * A directory has one file with a text, or none if the text is empty. Texts that differ only in their case
+ * have the same size and time, as after a write through a mapping.
  */
 import { basename, dirname } from 'node:path';
 import type { Ctx } from '../../../../src/context.js';

@@ -15,7 +15,10 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 
 export const directoryOf = (volume: string): string => `/docker/volumes/${volume}/_data`;
 
-/** Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has cannot be removed. */
+/**
+ * Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has
+ * cannot be removed.
+ */
 export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   readonly directories = new Map<string, string>();
   readonly identities = new Map<string, string>();

@@ -1,4 +1,7 @@
-/** Two hosts in memory that move volumes. Unlike in the clusters that it extends, each host has its own data and targets. */
+/**
+ * Two hosts in memory that move volumes. Unlike in the clusters that it extends, each host has its own data
+ * and targets.
+ */
 import { vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { DeviceSpec } from '../../../../src/dataplane/access/access.js';

@@ -1,4 +1,7 @@
-/** Two hosts in memory between which the project `shop` can move. The move of a volume only changes its record. */
+/**
+ * Two hosts in memory between which the project `shop` can move. The move of a volume only changes its
+ * record.
+ */
 import { onTestFinished } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../../src/context.js';

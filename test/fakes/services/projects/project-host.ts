@@ -1,4 +1,7 @@
-/** A host in memory with the project `shop`. The operations and records are real; the data of a volume is a text. */
+/**
+ * A host in memory with the project `shop`. The operations and records are real; the data of a volume is a
+ * text.
+ */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -140,7 +143,10 @@ export class ProjectHost {
     this.contents.set(name, content);
   }
 
-  /** Does what `docker compose up --remove-orphans` does after the provider. Returns the containers that it has created. */
+  /**
+   * Does what `docker compose up --remove-orphans` does after the provider. Returns the containers that it
+   * has created.
+   */
   async up(file: ComposeFile): Promise<string[]> {
     const { containers, tags } = this.engine;
     const created: string[] = [];

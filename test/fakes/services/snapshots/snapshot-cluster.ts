@@ -1,4 +1,7 @@
-/** Two hosts in memory that take snapshots, with a link between them. Each can use the volumes that the other stores. */
+/**
+ * Two hosts in memory that take snapshots, with a link between them. Each can use the volumes that the other
+ * stores.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { onTestFinished } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';

@@ -1,4 +1,7 @@
-/** Two hosts in memory that take snapshots, roll back and clone. Each has an engine with containers that mount volumes. */
+/**
+ * Two hosts in memory that take snapshots, roll back and clone. Each has an engine with containers that mount
+ * volumes.
+ */
 import { mkdirSync } from 'node:fs';
 import { vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';

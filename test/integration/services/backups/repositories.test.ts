@@ -1,4 +1,7 @@
-/** The commands `backup repo ...` and `backup ls`, from the command line to shared state, with repositories in memory. */
+/**
+ * The commands `backup repo ...` and `backup ls`, from the command line to shared state, with repositories in
+ * memory.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -39,7 +42,9 @@ let repositories: Repositories;
 let restic: FakeRestic;
 /** The repositories that exist, by their URL. */
 let places: Map<string, { readonly id: string; readonly password: string }>;
-/** All that the running command has printed, and what of it had been printed when a repository was created. */
+/**
+ * All that the running command has printed, and what of it had been printed when a repository was created.
+ */
 let printed: string;
 let printedBeforeCreate: string;
 let volumes: VolumeRecord[];

@@ -1,4 +1,6 @@
-/** One host for all services of a new project. With real Compose: test/campaign/cluster-api/one-engine.test.ts */
+/**
+ * One host for all services of a new project. With real Compose: test/campaign/cluster-api/one-engine.test.ts
+ */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { forecastFor } from '../../../../src/cluster/docker-api/compose-files.js';
 import { HostFiles } from '../../../../src/docker/host-files.js';
@@ -24,7 +26,10 @@ const project = { 'com.docker.compose.project': 'blog' };
 const FIRST = 'services:\n  db: { volumes: ["db:/data"] }\n';
 const VOLUMES = '\nvolumes: { db: { external: true }, old: { external: true } }\n';
 
-/** Creates the network and the first container, whose volume is on host two. Returns its host, or else the error. */
+/**
+ * Creates the network and the first container, whose volume is on host two. Returns its host, or else the
+ * error.
+ */
 async function begin(...files: string[]): Promise<string> {
   const names = files.map((_text, index) => `/blog/${String(index)}.yml`);
   for (const [index, name] of names.entries()) one.files[name] = files[index]!;

@@ -1,4 +1,7 @@
-/** A container that is removed or renamed, and then created again. With real hosts: test/campaign/cluster-api/one-engine.test.ts */
+/**
+ * A container that is removed or renamed, and then created again. With real hosts:
+ * test/campaign/cluster-api/one-engine.test.ts
+ */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Ask, startClusterSocket } from '../../../fakes/cluster-socket.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';

@@ -1,4 +1,7 @@
-/** Requests that try to reach another host than the one they name, to exhaust the memory, or to get secrets into the log. */
+/**
+ * Requests that try to reach another host than the one they name, to exhaust the memory, or to get secrets
+ * into the log.
+ */
 import { lstatSync, mkdirSync } from 'node:fs';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';

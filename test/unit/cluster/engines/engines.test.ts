@@ -1,4 +1,7 @@
-/** Tests the sockets for the Docker engines of other hosts: real sockets and TLS, and a program that stands for the engine. */
+/**
+ * Tests the sockets for the Docker engines of other hosts: real sockets and TLS, and a program that stands
+ * for the engine.
+ */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -83,7 +86,8 @@ beforeAll(async () => {
     node: 'n1',
     certificates: () => certificates,
     peers: () => peers,
-    // The checks for lost hosts would add up the faults of different tests. test/unit/cluster/link/link.test.ts covers them.
+    // The checks for lost hosts would add up the faults of different tests.
+    // test/unit/cluster/link/link.test.ts covers them.
     checkMs: 3_600_000,
   });
   const engines = new Engines({
@@ -128,7 +132,10 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** Both ends of the connections between the hosts, as columns of /proc/net/tcp. Without those that no process has open. */
+/**
+ * Both ends of the connections between the hosts, as columns of /proc/net/tcp. Without those that no process
+ * has open.
+ */
 function links(): string[][] {
   const hex = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
   const lines = readFileSync('/proc/net/tcp', 'utf8').split('\n');
@@ -165,7 +172,10 @@ async function listen(accept: (socket: Socket) => void): Promise<number> {
   return at;
 }
 
-/** Returns a port where not even the kernel answers, like one of a host that is switched off: its backlog is full. */
+/**
+ * Returns a port where not even the kernel answers, like one of a host that is switched off: its backlog is
+ * full.
+ */
 async function deadPort(): Promise<number> {
   const at = await freePort();
   const program = `net.createServer().listen(${String(at)}, '127.0.0.1', 1, () => {

@@ -1,4 +1,7 @@
-/** What callers without credentials cost the port for joins, and that hosts and holders of tokens get through meanwhile. */
+/**
+ * What callers without credentials cost the port for joins, and that hosts and holders of tokens get through
+ * meanwhile.
+ */
 import { hash, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';

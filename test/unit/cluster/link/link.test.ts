@@ -1,4 +1,6 @@
-/** The contract of the link (src/cluster/link/link.ts) with both kinds of trust, over real TLS on loopback. */
+/**
+ * The contract of the link (src/cluster/link/link.ts) with both kinds of trust, over real TLS on loopback.
+ */
 import { hash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -33,7 +35,10 @@ import { peerAt } from '../../../support/link.js';
 interface Hosts {
   /** Records a host, or changes its port. Returns its trust. */
   add(node: string, port: number): Promise<Trust>;
-  /** Returns the trust of a host that recognizes the others, and has other keys than its record or their authority says. */
+  /**
+   * Returns the trust of a host that recognizes the others, and has other keys than its record or their
+   * authority says.
+   */
   impostor(node: string): Promise<Trust>;
   /** Makes the others stop to trust this host. */
   expel(node: string): Promise<void>;

@@ -1,4 +1,7 @@
-/** Tests how a host applies the member list, and that it completes a join or leave after a crash at any fail point. */
+/**
+ * Tests how a host applies the member list, and that it completes a join or leave after a crash at any fail
+ * point.
+ */
 import {
   existsSync,
   mkdirSync,

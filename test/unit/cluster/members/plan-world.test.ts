@@ -1,7 +1,8 @@
 /**
- * Simulates a cluster. Hosts die, come back, lose their data, are drained and join at any moment. The manager dies between any two
- * effects of a step. The simulated etcd refuses the same changes as the real one. As long as only a minority is down at once, a
- * majority of the voters must be up after each step. After the faults the cluster must reach the wanted size and stay there.
+ * Simulates a cluster. Hosts die, come back, lose their data, are drained and join at any moment. The manager
+ * dies between any two effects of a step. The simulated etcd refuses the same changes as the real one. As
+ * long as only a minority is down at once, a majority of the voters must be up after each step. After the
+ * faults the cluster must reach the wanted size and stay there.
  */
 import { expect, it } from 'vitest';
 import { findHost, type ObservedCluster } from '../../../../src/cluster/members/observation.js';
@@ -149,7 +150,10 @@ class World {
     return planMembers(this.view(), limits);
   }
 
-  /** Applies only the first effects of a step, as if the manager died after them. A change that etcd refuses has no effect. */
+  /**
+   * Applies only the first effects of a step, as if the manager died after them. A change that etcd refuses
+   * has no effect.
+   */
   carryOut(step: MemberStep, effects: number): void {
     if (effects === 0 || step.kind === 'none' || step.kind === 'hand over') return;
     if (step.kind === 'add') this.#add(step.host.node, effects);

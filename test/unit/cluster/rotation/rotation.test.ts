@@ -1,6 +1,7 @@
 /**
- * Several hosts rotate their authority with one shared state. Each has its own files, and an etcd member that applies a new
- * authority only when it restarts. At any time each host must accept the certificates of all others.
+ * Several hosts rotate their authority with one shared state. Each has its own files, and an etcd member that
+ * applies a new authority only when it restarts. At any time each host must accept the certificates of all
+ * others.
  */
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -37,7 +38,10 @@ interface Host {
   readonly directory: string;
   /** The certificates that its plugin uses. */
   plugin: Certificates;
-  /** The authorities that its etcd member trusts. The member reads them only when it starts, unlike its own certificates. */
+  /**
+   * The authorities that its etcd member trusts. The member reads them only when it starts, unlike its own
+   * certificates.
+   */
   trusts: Buffer;
 }
 
@@ -252,7 +256,8 @@ describe('the rotation of the authority', () => {
       expect(trusted(), `point ${String(points)}`).toEqual([1, 1]);
       expect(signing().length).toBe(1);
     }
-    // A rotation writes three steps, three versions of ca.crt, one key, and four certificates with their keys. The last run does not die.
+    // A rotation writes three steps, three versions of ca.crt, one key, and four certificates with their
+    // keys. The last run does not die.
     expect(points).toBe(3 + 3 + 1 + 2 * 4 + 1);
   });
 
@@ -352,7 +357,10 @@ describe('a host that joins during a rotation', () => {
   });
 });
 
-/** Stops for ever after the n-th file that this host writes, like a process that dies. @returns whether it got that far */
+/**
+ * Stops for ever after the n-th file that this host writes, like a process that dies. @returns whether it got
+ * that far
+ */
 async function diesAt(at: number, dying: Host, operation: () => Promise<unknown>): Promise<boolean> {
   const { promise: died, resolve } = Promise.withResolvers<boolean>();
   let left = at;

@@ -8,7 +8,10 @@ import { backingDirectory } from '../../../../src/dataplane/pools/file/layout.js
 import type { ReplicaKey } from '../../../../src/dataplane/pools/pool.js';
 import { poolMounter } from '../../../fakes/mounter.js';
 
-/** Returns a function that verifies a replica of the pool `default`, on a host that has only these empty directories. */
+/**
+ * Returns a function that verifies a replica of the pool `default`, on a host that has only these empty
+ * directories.
+ */
 function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string) => Promise<void> {
   const root = mkdtempSync(join(tmpdir(), 'file-store-'));
   onTestFinished(() => {

@@ -1,4 +1,7 @@
-/** Which file an initiator gets after somebody has changed the files of its volume. Runs the real targets and Target.pm, without tgtd. */
+/**
+ * Which file an initiator gets after somebody has changed the files of its volume. Runs the real targets and
+ * Target.pm, without tgtd.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -40,7 +43,10 @@ let status: RoleStatus | null;
 const sh = (script: string) => execFileSync('sh', ['-ec', script], { cwd: data, encoding: 'utf8' }).trim();
 const write = (name: string, text: string) => sh(`echo ${text} >${name}; truncate -s 1M ${name}`);
 
-/** Starts the target with its last spec, as the engine does without the plugin. `then`: Perl code that runs afterwards. */
+/**
+ * Starts the target with its last spec, as the engine does without the plugin. `then`: Perl code that runs
+ * afterwards.
+ */
 function restart(then = ''): RoleStatus {
   const program = `
     Role::set_spec_dir('${role}'); Target::set_backing_dir('${data}');
@@ -122,7 +128,10 @@ function specOf(account: string | null, changes: Partial<TargetSpec> = {}): Targ
   };
 }
 
-/** Restarts the target, and lets the plugin admit this account. Returns the first word of the file that it gets, or the error. */
+/**
+ * Restarts the target, and lets the plugin admit this account. Returns the first word of the file that it
+ * gets, or the error.
+ */
 async function serve(account: string, changes: Partial<TargetSpec> = {}): Promise<string> {
   if (status !== null) restart();
   try {
@@ -220,7 +229,10 @@ it.each([false, true])(
   },
 );
 
-/** Puts a copy in the place of the directory, which the running target keeps. Its last write was at the time that `changed` prints. */
+/**
+ * Puts a copy in the place of the directory, which the running target keeps. Its last write was at the time
+ * that `changed` prints.
+ */
 function replaceDirectory(copy: string, changed = 'stat -c %Y ../away/disk.img'): void {
   sh(`${copy} . ../copy; mkdir ../away; mv * ../away; mv ../copy/* .`);
   status = { ...status!, changed: Number(sh(changed)) };

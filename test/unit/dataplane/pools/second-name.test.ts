@@ -1,4 +1,7 @@
-/** The second name of a backing file on a host that uses its own volume, and what happens to it after the last use. */
+/**
+ * The second name of a backing file on a host that uses its own volume, and what happens to it after the last
+ * use.
+ */
 import {
   mkdirSync,
   mkdtempSync,

@@ -1,4 +1,7 @@
-/** A compromised role can put anything into the directories that it can write to. That must harm nothing but its own volume. */
+/**
+ * A compromised role can put anything into the directories that it can write to. That must harm nothing but
+ * its own volume.
+ */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';

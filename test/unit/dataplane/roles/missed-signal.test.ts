@@ -1,4 +1,7 @@
-/** qemu-storage-daemon can sleep through a SIGTERM. A move out of Ceph must not hang then, and an initiator must not kill it. */
+/**
+ * qemu-storage-daemon can sleep through a SIGTERM. A move out of Ceph must not hang then, and an initiator
+ * must not kill it.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -45,7 +45,10 @@ afterEach(async () => {
 
 const directory = () => join(root, 'var/lib/openebs/containers', NAME);
 
-/** Speaks the protocol of plugin/roles/Role.pm: one command per connection, and one line of JSON as the answer. */
+/**
+ * Speaks the protocol of plugin/roles/Role.pm: one command per connection, and one line of JSON as the
+ * answer.
+ */
 class FakeRole {
   state = 'ready';
   error = '';

@@ -136,7 +136,8 @@ describe('the sandbox of policies', () => {
   it('loads all policies again after it had to stop its thread', async () => {
     const good = 'export const container = (object) => object.name';
     expect(await run(good)).toBe('web');
-    // The JavaScript engine checks its limits only between steps, and this regular expression is one step that never ends.
+    // The JavaScript engine checks its limits only between steps, and this regular expression is one step
+    // that never ends.
     const stuck = 'export const container = () => /^(a+)+$/.test("a".repeat(60) + "b")';
     await expect(run(stuck)).rejects.toThrow(/stopped|longer/);
     expect(await run(good)).toBe('web');

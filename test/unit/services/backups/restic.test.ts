@@ -384,7 +384,10 @@ describe('locks', () => {
   });
   const [own, other] = [lockOwnerOf('c1', 'own'), lockOwnerOf('c1', 'other')];
 
-  /** Tries to forget a backup. Each attempt that waits takes a minute. Returns the minutes until `unlock`, or null without one. */
+  /**
+   * Tries to forget a backup. Each attempt that waits takes a minute. Returns the minutes until `unlock`, or
+   * null without one.
+   */
   async function minutesUntilUnlock(...locks: Lock[]): Promise<number | null> {
     vi.useFakeTimers({ toFake: ['Date', 'performance'] });
     let minutes = 0;

@@ -1,4 +1,7 @@
-/** The transaction that takes a project. This host is the standby of the container `web`, whose host two is lost. */
+/**
+ * The transaction that takes a project. This host is the standby of the container `web`, whose host two is
+ * lost.
+ */
 import { beforeEach, expect, it } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';

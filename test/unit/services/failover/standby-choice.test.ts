@@ -1,4 +1,7 @@
-/** The container `web` runs on `one`. The other hosts judge its needs with the real code, and engines in memory. */
+/**
+ * The container `web` runs on `one`. The other hosts judge its needs with the real code, and engines in
+ * memory.
+ */
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';

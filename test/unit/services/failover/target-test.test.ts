@@ -1,4 +1,7 @@
-/** Whether this host is cut off from a target that the standby reaches. Each host knows another port, so that only one can be closed. */
+/**
+ * Whether this host is cut off from a target that the standby reaches. Each host knows another port, so that
+ * only one can be closed.
+ */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';

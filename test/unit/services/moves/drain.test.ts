@@ -1,4 +1,7 @@
-/** The drain of host one, in memory. In most tests its moves only change the record, so that a test can hold or fail each one. */
+/**
+ * The drain of host one, in memory. In most tests its moves only change the record, so that a test can hold
+ * or fail each one.
+ */
 import { once } from 'node:events';
 import { expect, it, vi } from 'vitest';
 import { z } from 'zod';

@@ -1,4 +1,7 @@
-/** Moves on two hosts in memory under faults: crashes, lost hosts, older records, and a start from an old cache. */
+/**
+ * Moves on two hosts in memory under faults: crashes, lost hosts, older records, and a start from an old
+ * cache.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
@@ -38,7 +41,10 @@ async function restart(node: Node): Promise<void> {
   await cluster.tidy(node);
 }
 
-/** Waits until the volume is only on this host, according to the records and the disks, and no operation has it. */
+/**
+ * Waits until the volume is only on this host, according to the records and the disks, and no operation has
+ * it.
+ */
 async function untilOnlyOn(node: Node): Promise<void> {
   await vi.waitFor(async () => {
     const volume = await cluster.read('db');

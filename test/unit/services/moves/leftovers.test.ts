@@ -1,4 +1,7 @@
-/** When a host deletes, keeps or takes back what a move has left. Host one had the volume, and host two is its successor. */
+/**
+ * When a host deletes, keeps or takes back what a move has left. Host one had the volume, and host two is its
+ * successor.
+ */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { Link } from '../../../../src/cluster/link/link.js';

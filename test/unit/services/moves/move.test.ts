@@ -1,4 +1,7 @@
-/** Moves on two hosts in memory: what they do, and what they refuse. faults.test.ts has crashes and older records. */
+/**
+ * Moves on two hosts in memory: what they do, and what they refuse. faults.test.ts has crashes and older
+ * records.
+ */
 import { beforeEach, expect, it, vi } from 'vitest';
 import { COPIED } from '../../../../src/services/moves/moves.js';
 import { keys } from '../../../../src/cluster/state/keys.js';

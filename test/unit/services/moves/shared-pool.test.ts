@@ -28,7 +28,10 @@ async function create(pool: string): Promise<void> {
   id = (await cluster.read('db'))!.id;
 }
 
-/** Waits until the volume is only in this place, according to the records and the pools, and no operation has it. */
+/**
+ * Waits until the volume is only in this place, according to the records and the pools, and no operation has
+ * it.
+ */
 async function untilOnlyIn(pool: string): Promise<void> {
   const isShared = pool === SHARED_POOL;
   await vi.waitFor(async () => {

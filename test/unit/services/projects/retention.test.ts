@@ -1,4 +1,7 @@
-/** Which snapshots of a project without volumes go because of their number. Each is named by the hour in which it was taken. */
+/**
+ * Which snapshots of a project without volumes go because of their number. Each is named by the hour in which
+ * it was taken.
+ */
 import { expect, it } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { createLog } from '../../../../src/log.js';

@@ -33,7 +33,10 @@ async function lastClone(cluster: UndoCluster) {
   return (await cluster.operations()).findLast(({ kind }) => kind === 'clone')!;
 }
 
-/** Creates a clone on host two, whose create does not wait for the copy. Returns the function that lets the copy go on. */
+/**
+ * Creates a clone on host two, whose create does not wait for the copy. Returns the function that lets the
+ * copy go on.
+ */
 async function createSlowly(cluster: UndoCluster, from: string): Promise<() => void> {
   const { snapshots } = cluster.hosts.one.plane.pool;
   const clone = snapshots.clone.bind(snapshots);

@@ -1,4 +1,7 @@
-/** An operation that populates a volume, on two hosts in memory. Host one stores the volumes, and host two asks. */
+/**
+ * An operation that populates a volume, on two hosts in memory. Host one stores the volumes, and host two
+ * asks.
+ */
 import { basename, dirname } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';

@@ -1,4 +1,7 @@
-/** The operation `rollback` on two hosts in memory. Host one stores `db`, host two stores `files`, and host two asks. */
+/**
+ * The operation `rollback` on two hosts in memory. Host one stores `db`, host two stores `files`, and host
+ * two asks.
+ */
 import { expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { AppError } from '../../../../src/errors.js';
@@ -95,7 +98,9 @@ it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in th
   expect(cluster.hosts[node].leftFiles()).toEqual([]);
 });
 
-/** Begins an operation on a host without a runner, so that it stays as the test changes it. Returns its ID. */
+/**
+ * Begins an operation on a host without a runner, so that it stays as the test changes it. Returns its ID.
+ */
 async function beginParent(cluster: UndoCluster): Promise<string> {
   const host = (await cluster.memory.get(ctx, keys.node('two')))!.value.replaceAll('"two"', '"three"');
   await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node('three'), value: host }] });

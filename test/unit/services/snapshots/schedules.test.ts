@@ -1,4 +1,6 @@
-/** Schedules and `volume update` on two hosts in memory. Host one stores the volume. The tests set the clock. */
+/**
+ * Schedules and `volume update` on two hosts in memory. Host one stores the volume. The tests set the clock.
+ */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { volumeFindings } from '../../../../src/cli/status/volume-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';

@@ -1,4 +1,6 @@
-/** Each write to the records of a volume, when another host writes between its decision and its transaction. */
+/**
+ * Each write to the records of a volume, when another host writes between its decision and its transaction.
+ */
 import { describe, expect, it } from 'vitest';
 import { cephPoolRecord } from '../../../../src/cluster/state/ceph-pool-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';

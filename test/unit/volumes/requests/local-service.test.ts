@@ -41,7 +41,10 @@ let engineUp = true;
 let duplicate: { host: string | null };
 let isBeingTakenDown = false;
 let caches: RecordCache[] = [];
-/** Nothing listens there, because the data plane is a fake. Not loopback, so that nodes can reach each other's targets. */
+/**
+ * Nothing listens there, because the data plane is a fake. Not loopback, so that nodes can reach each other's
+ * targets.
+ */
 let targetAddress = '0.0.0.0';
 /** Node -> how long it has been unavailable. */
 const unavailableMs = new Map<string, number>();
@@ -82,7 +85,10 @@ function faultyState(): State {
   };
 }
 
-/** Creates the service as a start of the plugin does: it knows only what is on disk, in shared state and in the data plane. */
+/**
+ * Creates the service as a start of the plugin does: it knows only what is on disk, in shared state and in
+ * the data plane.
+ */
 async function start(node = 'node-a', here = plane): Promise<LocalVolumeService & { upkeep: Upkeep }> {
   const state = faultyState();
   // Only the key matters: no test reads the record.
@@ -612,7 +618,10 @@ describe('several nodes', () => {
     expect(await storedKeys()).not.toContainEqual(expect.stringContaining('/attachments/'));
   });
 
-  /** The state after `cluster init`: other hosts know the new address, but the volumes are not served there yet. */
+  /**
+   * The state after `cluster init`: other hosts know the new address, but the volumes are not served there
+   * yet.
+   */
   async function afterInit() {
     targetAddress = '127.0.0.1';
     const before = await start('node-a');

@@ -1,4 +1,7 @@
-/** When a removal skips the trash, and when it may do without another host: the one with the data, or the one that uses the volume. */
+/**
+ * When a removal skips the trash, and when it may do without another host: the one with the data, or the one
+ * that uses the volume.
+ */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';

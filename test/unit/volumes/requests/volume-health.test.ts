@@ -1,4 +1,6 @@
-/** All hosts say the same about a volume: three hosts with real heartbeats, and a fake of what they measure. */
+/**
+ * All hosts say the same about a volume: three hosts with real heartbeats, and a fake of what they measure.
+ */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { Heartbeat } from '../../../../src/app/background/heartbeat.js';
 import { forgetNode } from '../../../../src/cluster/requests/nodes.js';

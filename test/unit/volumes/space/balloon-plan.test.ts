@@ -37,8 +37,8 @@ describe('the balloon files that limit the free space of the volumes on a disk',
         const after = resized(volumes, planBalloons(on, volumes));
         for (const { free, balloon } of after) expect(Math.min(free, balloon)).toBeGreaterThanOrEqual(0);
         const isPlenty = on.freeBytes >= enoughFreeBytes(on);
-        // If the volumes already have more data than the disk can store, balloons take their free space, except for less than
-        // 1 MiB in each.
+        // If the volumes already have more data than the disk can store, balloons take their free space,
+        // except for less than 1 MiB in each.
         const isHopeless = after.every(({ free, growth }) => Math.min(free, growth) < MIB);
         expect(isPlenty || isHopeless || unclaimedBytes(on, after) >= -after.length * MIB).toBe(true);
         expect(planBalloons(on, after)).toEqual(after.map(({ balloon }) => balloon));

@@ -1,4 +1,7 @@
-/** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
+/**
+ * Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted
+ * others.
+ */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Pool } from '../../../../src/dataplane/pools/pool.js';
 import type { Pools } from '../../../../src/dataplane/pools/pools.js';

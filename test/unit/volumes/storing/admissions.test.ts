@@ -1,4 +1,6 @@
-/** The host with the data corrects an attachment from what its target knows, but never against newer records. */
+/**
+ * The host with the data corrects an attachment from what its target knows, but never against newer records.
+ */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import type { ConvergeSituation } from '../../../../src/volumes/converge/situation.js';
 import { wantedOf } from '../../../../src/volumes/converge/wanted.js';

@@ -1,4 +1,6 @@
-/** What keeps the data of `db` in the trash of host one, each guard against the records that it is there for. */
+/**
+ * What keeps the data of `db` in the trash of host one, each guard against the records that it is there for.
+ */
 import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { LostDataError } from '../../../../src/dataplane/pools/pool.js';

@@ -818,7 +818,8 @@ describe('a process that dies at any point', () => {
   }
 
   async function expectRestorable(id: string): Promise<void> {
-    // The volume is either in the trash, or the next process has finished its restore, or its removal never began.
+    // The volume is either in the trash, or the next process has finished its restore, or its removal never
+    // began.
     expect(listed().length + home.service.inspectAll().length).toBe(1);
     if (listed().length > 0) await restore('db');
     await expectRestored('db', id);

@@ -1,4 +1,7 @@
-/** What the search for leftovers must keep, above all the files of a volume that this host did not create in time. */
+/**
+ * What the search for leftovers must keep, above all the files of a volume that this host did not create in
+ * time.
+ */
 import { beforeEach, expect, it, vi } from 'vitest';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';

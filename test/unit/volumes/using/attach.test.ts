@@ -1,4 +1,7 @@
-/** Attachments on the host that stores the volume: while etcd is unavailable, and while another host has the volume. */
+/**
+ * Attachments on the host that stores the volume: while etcd is unavailable, and while another host has the
+ * volume.
+ */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { HostLink } from '../../../../src/cluster/link/host-link.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -111,7 +114,10 @@ it('a volume is not mounted without etcd while its target may serve another host
   expect(host.plane.world.devices.size).toBe(0);
 });
 
-/** Restarts the plugin while node-b has the attachment. `total` answers when this host asks node-b for its number of mounts. */
+/**
+ * Restarts the plugin while node-b has the attachment. `total` answers when this host asks node-b for its
+ * number of mounts.
+ */
 async function startBesideHolder(total: () => number): Promise<void> {
   const link = new HostLink(ctx, { node: 'node-b', trust: null, address: null });
   serveMountCounts(ctx, link, { total });

@@ -1,4 +1,6 @@
-/** A host fences others, and corrects the attachment of a shared volume, only with what shared state says now. */
+/**
+ * A host fences others, and corrects the attachment of a shared volume, only with what shared state says now.
+ */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { LaterEpochError } from '../../../../src/dataplane/access/access.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';

@@ -4,7 +4,8 @@
  * GUARANTEES
  * - A key is never in arguments, the environment, logs or `docker inspect`.
  * - A Ceph that does not answer delays only the calls for its own pool.
- * - A program is killed when it times out, its signal aborts or the plugin's process ends. Ceph may still apply what it has sent.
+ * - A program is killed when it times out, its signal aborts or the plugin's process ends. Ceph may still
+ *   apply what it has sent.
  * - Nothing runs on a host before the first call, or the first Ceph pool of its cluster.
  */
 import type { Ctx } from '../../../../context.js';
@@ -48,8 +49,8 @@ export interface Ceph {
   /** Answers from memory; undefined if no Ceph pool has this name. */
   readonly find: (name: string) => CephPool | undefined;
   /**
-   * Runs a program of the client image: `rbd`, `rados`, `qemu-img` or `qemu-io`. `CEPH_CONF` names the configuration of the pool, and
-   * `CEPH_ARGS` its user. The pool needs no record.
+   * Runs a program of the client image: `rbd`, `rados`, `qemu-img` or `qemu-io`. `CEPH_CONF` names the
+   * configuration of the pool, and `CEPH_ARGS` its user. The pool needs no record.
    * @throws `unavailable` if Ceph does not answer in time, or this host has no client; `canceled`
    */
   readonly run: (
@@ -59,12 +60,14 @@ export interface Ceph {
     options?: CephOptions,
   ) => Promise<CephResult>;
   /**
-   * Runs `rbd`, and returns its output. The arguments name pool and namespace: see `imageSpec` and `poolArguments`.
+   * Runs `rbd`, and returns its output. The arguments name pool and namespace: see `imageSpec` and
+   * `poolArguments`.
    * @throws like `run`, and a CephError if `rbd` fails
    */
   readonly rbd: (ctx: Ctx, pool: CephPool, args: readonly string[], options?: CephOptions) => Promise<string>;
   /**
-   * Sends a command to the monitors, such as `{ prefix: 'status' }`, and returns the parsed JSON of the answer; null if it is empty.
+   * Sends a command to the monitors, such as `{ prefix: 'status' }`, and returns the parsed JSON of the
+   * answer; null if it is empty.
    * @throws like `rbd`
    */
   readonly ask: (
@@ -103,8 +106,8 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
 };
 
 /**
- * A program of Ceph has failed. Its code is `not_found`, `in_use`, `conflict` or `no_space` if the exit code says so, otherwise
- * `unavailable`.
+ * A program of Ceph has failed. Its code is `not_found`, `in_use`, `conflict` or `no_space` if the exit code
+ * says so, otherwise `unavailable`.
  */
 export class CephError extends AppError {
   /** The exit code. */
@@ -135,18 +138,25 @@ function causeIn({ name, user }: CephPool, stderr: string): string {
     .join('; ');
 }
 
-/** Returns the name of an image for `rbd`: POOL/IMAGE or POOL/NAMESPACE/IMAGE. `image` may end with `@SNAPSHOT`. */
+/**
+ * Returns the name of an image for `rbd`: POOL/IMAGE or POOL/NAMESPACE/IMAGE. `image` may end with
+ * `@SNAPSHOT`.
+ */
 export function imageSpec({ rbdPool, namespace }: CephPool, image: string): string {
   return namespace === '' ? `${rbdPool}/${image}` : `${rbdPool}/${namespace}/${image}`;
 }
 
-/** Returns the options that select the pool and its namespace, for `rados` and for commands of `rbd` without an image. */
+/**
+ * Returns the options that select the pool and its namespace, for `rados` and for commands of `rbd` without
+ * an image.
+ */
 export function poolArguments({ rbdPool, namespace }: CephPool): string[] {
   return namespace === '' ? ['--pool', rbdPool] : ['--pool', rbdPool, '--namespace', namespace];
 }
 
 /**
- * Returns the ceph.conf of a pool. It contains the key, so it belongs into a file with mode 0600. The user is not part of it.
+ * Returns the ceph.conf of a pool. It contains the key, so it belongs into a file with mode 0600. The user is
+ * not part of it.
  * @param settings further settings, by their names in Ceph
  * @throws `invalid_argument` for a value that would end its line
  */

@@ -26,8 +26,9 @@ export interface CephClient extends Ceph {
    */
   readonly start: (ctx: Ctx) => Promise<void>;
   /**
-   * Asks the monitors until their answer differs from `last`, and returns it as text. It stays connected meanwhile, without a time limit.
-   * It does not start the container, so it never works against a stop of the engine or of the cluster.
+   * Asks the monitors until their answer differs from `last`, and returns it as text. It stays connected
+   * meanwhile, without a time limit. It does not start the container, so it never works against a stop of the
+   * engine or of the cluster.
    * @throws like `Ceph.ask`
    */
   readonly awaitAnswer: (
@@ -37,8 +38,8 @@ export interface CephClient extends Ceph {
     last: string,
   ) => Promise<string>;
   /**
-   * Keeps the container running while the cluster has a Ceph pool, so that a failover does not wait for the import of the image. Removes
-   * it after the last pool. Call it regularly.
+   * Keeps the container running while the cluster has a Ceph pool, so that a failover does not wait for the
+   * import of the image. Removes it after the last pool. Call it regularly.
    */
   readonly maintain: (ctx: Ctx) => Promise<void>;
 }

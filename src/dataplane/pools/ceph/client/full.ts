@@ -25,7 +25,10 @@ export interface FullPoolCause {
   readonly remedy: string;
 }
 
-/** Returns the flags of the RBD pool; null if Ceph has no such pool. An answer of an unknown form counts as no flags. */
+/**
+ * Returns the flags of the RBD pool; null if Ceph has no such pool. An answer of an unknown form counts as no
+ * flags.
+ */
 export function flagsOf({ rbdPool }: CephPool, answer: unknown): string[] | null {
   const { data: pools } = poolsShape.safeParse(answer);
   if (pools === undefined) return [];

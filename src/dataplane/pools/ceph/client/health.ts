@@ -11,7 +11,10 @@ import { Ownership } from './ownership.js';
 import { isDenied } from './permissions.js';
 
 export const cephHealthShape = z.object({
-  /** `ok`, `unreachable` (no monitor answers), `slow` (reads or writes wait), `full` or `unusable`. Newer versions may add states. */
+  /**
+   * `ok`, `unreachable` (no monitor answers), `slow` (reads or writes wait), `full` or `unusable`. Newer
+   * versions may add states.
+   */
   state: z.string(),
   /** The cause, and for `unusable` also the remedy. Empty if the state is `ok`. */
   problem: z.string(),

@@ -24,7 +24,8 @@ export function minimalPermissions({ namespace, rbdPool }: CephPool): string {
 }
 
 /**
- * Logs in, and returns the pool with the ID of its Ceph and all its monitors. A ceph.conf may name only one of them, or use host names.
+ * Logs in, and returns the pool with the ID of its Ceph and all its monitors. A ceph.conf may name only one
+ * of them, or use host names.
  * @throws `invalid_argument` if Ceph refuses the key, or is another one than `fsid` says; `unavailable`
  */
 export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephPool> {
@@ -47,7 +48,8 @@ export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephP
 
 /**
  * Lists the images of the pool.
- * @throws `invalid_argument` if the RBD pool or the namespace does not exist, or the user may not read it; `unavailable`
+ * @throws `invalid_argument` if the RBD pool or the namespace does not exist, or the user may not read it;
+ * `unavailable`
  */
 export async function listImages(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<string[]> {
   const { namespace, rbdPool } = pool;
@@ -77,7 +79,8 @@ export function readOwner(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<string>
 }
 
 /**
- * Runs each operation that volumes need on a small image, and deletes the image. Also deletes the images of an interrupted check of this host.
+ * Runs each operation that volumes need on a small image, and deletes the image. Also deletes the images of
+ * an interrupted check of this host.
  * @param node makes the names of the images unique
  * @throws `invalid_argument` if the user lacks a right; `unavailable`
  */

@@ -16,8 +16,10 @@ const KEPT_ERROR_CHARS = 8192;
 const MAX_PENDING_BYTES = 2 ** 20;
 
 /**
- * Runs a program in the role behind this socket. Returns null if the role does not run: then the program has not started.
- * @throws `unavailable` if the role ends before the program does; the reason of the signal after it has aborted
+ * Runs a program in the role behind this socket. Returns null if the role does not run: then the program has
+ * not started.
+ * @throws `unavailable` if the role ends before the program does; the reason of the signal after it has
+ * aborted
  */
 export async function runInClient(
   socketPath: string,

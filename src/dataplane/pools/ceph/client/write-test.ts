@@ -15,8 +15,8 @@ export const WRITE_TEST_MS = WRITE_MS + REMOVE_MS;
 const [SIZE, OBJECT_SIZE] = ['4M', '32K'];
 
 /**
- * Writes and reads a small image, and deletes it. Never rejects. If Ceph does not answer, the image stays for the next test, which then
- * needs the same OSDs.
+ * Writes and reads a small image, and deletes it. Never rejects. If Ceph does not answer, the image stays for
+ * the next test, which then needs the same OSDs.
  * @param node makes the name of the image unique
  */
 export async function canWrite(

@@ -91,7 +91,10 @@ export async function findByUuid(ctx: Ctx, uuid: string): Promise<string[]> {
   return found.sort();
 }
 
-/** Returns why nobody may overwrite this device, whatever it holds: for example "is mounted". Null if nothing uses it. */
+/**
+ * Returns why nobody may overwrite this device, whatever it holds: for example "is mounted". Null if nothing
+ * uses it.
+ */
 export async function findUse(paths: HostPaths, device: string): Promise<string | null> {
   const name = path.basename(device);
   if (OWN_FILE.test(await fileOfLoop(device))) return 'is a device of a volume or a pool';

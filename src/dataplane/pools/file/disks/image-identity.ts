@@ -1,9 +1,10 @@
 /**
  * Decides whether the file at the path of a pool's image is the one with its current data.
  *
- * A mounted pool keeps the file that it has opened, whatever happens to its path. So while it is mounted, the device and the inode of
- * the two are compared. Devices get other numbers at a boot, so the host also notes the inode and the birth time of the file that it has
- * mounted, and mounts no other one until somebody deletes that note.
+ * A mounted pool keeps the file that it has opened, whatever happens to its path. So while it is mounted, the
+ * device and the inode of the two are compared. Devices get other numbers at a boot, so the host also notes
+ * the inode and the birth time of the file that it has mounted, and mounts no other one until somebody
+ * deletes that note.
  */
 import type { BigIntStats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
@@ -45,7 +46,10 @@ export function findPoolImage(paths: HostPaths, source: PoolSource): Promise<Ima
   });
 }
 
-/** True for a device that the plugin has made from an image. Somebody may have mounted another disk at the pool. */
+/**
+ * True for a device that the plugin has made from an image. Somebody may have mounted another disk at the
+ * pool.
+ */
 export function isImageDevice(device: string): boolean {
   const index = Number(/^\/dev\/loop(\d+)$/.exec(device)?.[1]) - IMAGE_LOOPS.first;
   return index >= 0 && index < IMAGE_LOOPS.count;

@@ -1,7 +1,8 @@
 /**
  * Creates and extends the image of a pool: a file with an XFS.
  *
- * INVARIANT: an image is fully allocated. On a full disk, the XFS of a sparse image would fail, and so would all its volumes.
+ * INVARIANT: an image is fully allocated. On a full disk, the XFS of a sparse image would fail, and so would
+ * all its volumes.
  */
 import { link, lstat, open, rm, stat, statfs, symlink, truncate } from 'node:fs/promises';
 import path from 'node:path';
@@ -47,8 +48,8 @@ export interface ImageMedium {
 }
 
 /**
- * Checks the directory that the user has named for an image, and returns its path without links. It is never created: maybe its disk
- * is not mounted.
+ * Checks the directory that the user has named for an image, and returns its path without links. It is never
+ * created: maybe its disk is not mounted.
  * @throws `invalid_argument`
  */
 export async function resolveDirectory(paths: HostPaths, given: string): Promise<string> {
@@ -65,7 +66,8 @@ export async function resolveDirectory(paths: HostPaths, given: string): Promise
 
 /**
  * Creates the image of a new pool. Leaves nothing behind if it fails.
- * @throws `no_space`; `unavailable` if the disk cannot reserve space; `conflict` if the directory has a file of that name
+ * @throws `no_space`; `unavailable` if the disk cannot reserve space; `conflict` if the directory has a file
+ * of that name
  */
 export async function createImage(
   ctx: Ctx,
@@ -131,7 +133,10 @@ function finishedOf({ onHost, inPlugin }: HostFile): HostFile {
   return { onHost: cut(onHost), inPlugin: cut(inPlugin) };
 }
 
-/** Deletes what the creation of an image has left, also in another directory. Keeps an image whose pool exists. */
+/**
+ * Deletes what the creation of an image has left, also in another directory. Keeps an image whose pool
+ * exists.
+ */
 export async function discardUnfinishedImage(paths: HostPaths, source: PoolSource): Promise<void> {
   const unfinished = await locate(paths, source, unfinishedFile(paths, source));
   const finished = finishedOf(unfinished).inPlugin;

@@ -1,5 +1,6 @@
 /**
- * Creates, extends and removes the pools of this host that are images or devices (sources.ts). After a crash, each pool is either unchanged or as requested, and each call can be repeated.
+ * Creates, extends and removes the pools of this host that are images or devices (sources.ts). After a crash,
+ * each pool is either unchanged or as requested, and each call can be repeated.
  */
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -50,7 +51,8 @@ export class ManagedPools {
 
   /**
    * Creates a pool and mounts it. An empty directory of that name becomes its mountpoint.
-   * @throws `conflict` if the pool exists with another medium, or if the device holds anything; `in_use`; `no_space`
+   * @throws `conflict` if the pool exists with another medium, or if the device holds anything; `in_use`;
+   * `no_space`
    */
   async create(ctx: Ctx, pool: string, given: PoolMedium, rejectUsed: RejectUsed): Promise<void> {
     const mounts = this.#mounts;
@@ -154,7 +156,8 @@ export class ManagedPools {
   }
 
   /**
-   * Extends an image to `sizeBytes`, or the pool of a device to the size that the device has now. Volumes stay in use.
+   * Extends an image to `sizeBytes`, or the pool of a device to the size that the device has now. Volumes
+   * stay in use.
    * @throws `invalid_argument` for a smaller size; `no_space`
    */
   async resize(ctx: Ctx, source: PoolSource, sizeBytes = 0): Promise<void> {
@@ -211,7 +214,8 @@ export class ManagedPools {
   }
 
   /**
-   * Mounts what is not mounted, completes an interrupted growth, and allocates the blocks that an image has lost.
+   * Mounts what is not mounted, completes an interrupted growth, and allocates the blocks that an image has
+   * lost.
    * @throws the first failure, after it has tried all pools
    */
   async maintain(ctx: Ctx): Promise<void> {
@@ -276,7 +280,9 @@ export class ManagedPools {
     );
   }
 
-  /** Deletes the mountpoint of a pool that is not mounted, and then its image or the note about its device. */
+  /**
+   * Deletes the mountpoint of a pool that is not mounted, and then its image or the note about its device.
+   */
   async #forget(source: PoolSource): Promise<void> {
     const { paths } = this.#mounts;
     await this.#removeDirectory(source.pool);
@@ -286,7 +292,10 @@ export class ManagedPools {
     await syncSources(paths, source);
   }
 
-  /** Returns the device that was mounted; null for a disk that cannot be mounted, or a deleted image. Throws for an image that exists but cannot be mounted, because it may not be empty. */
+  /**
+   * Returns the device that was mounted; null for a disk that cannot be mounted, or a deleted image. Throws
+   * for an image that exists but cannot be mounted, because it may not be empty.
+   */
   async #unmountEmpty(ctx: Ctx, source: PoolSource): Promise<string | null> {
     const { pool } = source;
     try {
@@ -308,7 +317,9 @@ export class ManagedPools {
     return device;
   }
 
-  /** The kernel also unmounts the copies that containers have of a mount, when their mountpoint is removed. */
+  /**
+   * The kernel also unmounts the copies that containers have of a mount, when their mountpoint is removed.
+   */
   async #removeDirectory(pool: string): Promise<void> {
     const { paths } = this.#mounts;
     const directory = paths.view(paths.pool(pool));

@@ -1,6 +1,6 @@
 /**
- * Finds pools and state directories that are in memory, and so are lost at the next boot. They get no new volumes. Those that they
- * have stay usable, so that they can be moved or backed up.
+ * Finds pools and state directories that are in memory, and so are lost at the next boot. They get no new
+ * volumes. Those that they have stay usable, so that they can be moved or backed up.
  */
 import { readdir, readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
@@ -17,7 +17,9 @@ const RAM_DISK = /^z?ram\d/;
  * openebs-volatile DIRECTORY`.
  */
 const VOLATILE = 'openebs-volatile';
-/** How many file systems may lie on top of each other. The paths of lower ones can lead back to an upper one. */
+/**
+ * How many file systems may lie on top of each other. The paths of lower ones can lead back to an upper one.
+ */
 const MAX_DEPTH = 6;
 const HELP = '"A pool is in memory" in troubleshooting.md';
 
@@ -70,7 +72,10 @@ class HostStorage {
     return this.#ofLowerPath(file.trim(), depth);
   }
 
-  /** The kernel shows the path that somebody has used, maybe in another mount namespace. It counts only if the host has it. */
+  /**
+   * The kernel shows the path that somebody has used, maybe in another mount namespace. It counts only if the
+   * host has it.
+   */
   async #ofLowerPath(file: string, depth: number): Promise<string | null> {
     if (!path.isAbsolute(file) || !(await exists(path.join(this.#root, file)))) return null;
     return file.startsWith('/dev/') && !file.startsWith('/dev/shm/')
@@ -124,7 +129,8 @@ export async function rejectNewVolumeInMemory(paths: HostPaths, pool: string): P
 }
 
 /**
- * Checks the pool into which a volume moves. Ignores the state directory, because moving volumes to a disk is part of the remedy for that.
+ * Checks the pool into which a volume moves. Ignores the state directory, because moving volumes to a disk is
+ * part of the remedy for that.
  * @throws `conflict`
  */
 export async function rejectPoolInMemory(paths: HostPaths, pool: string): Promise<void> {

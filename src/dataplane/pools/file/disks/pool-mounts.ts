@@ -1,9 +1,9 @@
 /**
- * Keeps the pools that the plugin has created mounted on the host (plugin/roles/pool.c). It needs neither Docker nor etcd, because
- * a starting engine mounts volumes before it answers.
+ * Keeps the pools that the plugin has created mounted on the host (plugin/roles/pool.c). It needs neither
+ * Docker nor etcd, because a starting engine mounts volumes before it answers.
  *
- * INVARIANT: each use of a pool passes `require` first (`HostPaths.awaitMounts`). So nothing is written to the mountpoint of a
- * pool that is not mounted.
+ * INVARIANT: each use of a pool passes `require` first (`HostPaths.awaitMounts`). So nothing is written to
+ * the mountpoint of a pool that is not mounted.
  */
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
@@ -44,9 +44,14 @@ interface Failure {
   readonly disks: string;
 }
 
-/** After this time the plugin starts without a pool whose disk is slow. The volumes of that pool wait longer. */
+/**
+ * After this time the plugin starts without a pool whose disk is slow. The volumes of that pool wait longer.
+ */
 const START_MS = 5000;
-/** Pause after a failure, unless a disk or an image appears or disappears. The search for a device reads each disk. */
+/**
+ * Pause after a failure, unless a disk or an image appears or disappears. The search for a device reads each
+ * disk.
+ */
 const RETRY_MS = 30_000;
 
 /** Mounts and unmounts the images and devices of pools. */
@@ -59,7 +64,10 @@ export class PoolMounts {
   readonly #failures = new Map<string, Failure>();
   /** Pools that are being created or removed. */
   readonly #closed = new Set<string>();
-  /** By pool: the file of its loop device, as `ImageFile.identity`. Cached, because each lookup starts a process. */
+  /**
+   * By pool: the file of its loop device, as `ImageFile.identity`. Cached, because each lookup starts a
+   * process.
+   */
   readonly #mountedFiles = new Map<string, string | null>();
   /** The pools whose image was moved, according to the last `findMovedImage`. */
   readonly #moved = new Set<string>();
@@ -72,7 +80,10 @@ export class PoolMounts {
     this.#hostView = hostView;
   }
 
-  /** Mounts all pools, and deletes images whose creation was interrupted. Only logs a pool that fails: the others still work. */
+  /**
+   * Mounts all pools, and deletes images whose creation was interrupted. Only logs a pool that fails: the
+   * others still work.
+   */
   async start(): Promise<void> {
     const { paths } = this;
     for (const source of await listSources(paths, { isUnfinished: true }))
@@ -124,7 +135,8 @@ export class PoolMounts {
   }
 
   /**
-   * Returns the error for a pool that is mounted from a file which is no longer at the path of its image; null for any other pool.
+   * Returns the error for a pool that is mounted from a file which is no longer at the path of its image;
+   * null for any other pool.
    * @throws if that is unknown
    */
   async findMovedImage(pool: string): Promise<AppError | null> {
@@ -162,7 +174,8 @@ export class PoolMounts {
   }
 
   /**
-   * Mounts the pool that contains this directory of the host, if the plugin has created it and it is not mounted.
+   * Mounts the pool that contains this directory of the host, if the plugin has created it and it is not
+   * mounted.
    * @throws `unavailable` if that fails, or if the pool is being created or removed
    */
   async require(directory: string): Promise<void> {

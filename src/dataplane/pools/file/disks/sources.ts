@@ -1,10 +1,11 @@
 /**
- * Says which pools the plugin has created, and so mounts itself: an image or a device with an XFS. To all other code they are
- * directories like any other pool.
+ * Says which pools the plugin has created, and so mounts itself: an image or a device with an XFS. To all
+ * other code they are directories like any other pool.
  *
- * INVARIANT: one file is the truth about each of them, the image itself or a file with the UUID of the device. It gets its name
- * when the file system is complete, and it is the last thing that a removal deletes. For an image in another directory, it is a
- * symbolic link. If somebody removes an image, its pool still exists, because the note of image-identity.ts remains.
+ * INVARIANT: one file is the truth about each of them, the image itself or a file with the UUID of the
+ * device. It gets its name when the file system is complete, and it is the last thing that a removal deletes.
+ * For an image in another directory, it is a symbolic link. If somebody removes an image, its pool still
+ * exists, because the note of image-identity.ts remains.
  */
 import { link, readdir, readFile, unlink } from 'node:fs/promises';
 import path from 'node:path';

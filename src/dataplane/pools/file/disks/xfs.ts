@@ -11,8 +11,8 @@ export const MIN_POOL_BYTES = 512 * 2 ** 20;
 const MKFS_MS = 10 * 60_000;
 
 /**
- * Makes an XFS that shares blocks, and that Linux 5.10 can mount (see `mkfsArguments`). It discards nothing, because an image would
- * lose its space.
+ * Makes an XFS that shares blocks, and that Linux 5.10 can mount (see `mkfsArguments`). It discards nothing,
+ * because an image would lose its space.
  */
 export async function makeXfs(ctx: Ctx, target: string, options: readonly string[]): Promise<void> {
   const always = ['-q', '-K', '-L', 'openebs', '-m', 'reflink=1,rmapbt=0', '-i', 'nrext64=0'];

@@ -60,7 +60,8 @@ const ELSEWHERE = 'restored-from-elsewhere';
 
 /**
  * Decides where the files of a project go. It changes nothing.
- * @throws Failure if a file cannot or may not be written, or if one differs and the user has not said what to do
+ * @throws Failure if a file cannot or may not be written, or if one differs and the user has not said what to
+ * do
  */
 export async function planProjectFiles(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
   rejectInvisibleCharacters(project);
@@ -194,7 +195,10 @@ function relativePath({ source }: RestoredProject, file: string): string {
   return path.relative(path.resolve('/', source.directory), path.resolve('/', file));
 }
 
-/** A hidden directory such as `.ssh` or `.git` makes other programs trust or run its files. `..` is hidden, too. */
+/**
+ * A hidden directory such as `.ssh` or `.git` makes other programs trust or run its files. `..` is hidden,
+ * too.
+ */
 function isInside(project: RestoredProject, directory: string, file: string): boolean {
   if (LOGIN.test(path.join(directory, relativePath(project, file)))) return false;
   const names = relativePath(project, file).split('/');

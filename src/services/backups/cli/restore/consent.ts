@@ -14,7 +14,8 @@ export interface ConsentOptions {
 }
 
 /**
- * Shows the files, and resolves if they may be written. It does nothing if there are none, or if the user has named their place.
+ * Shows the files, and resolves if they may be written. It does nothing if there are none, or if the user has
+ * named their place.
  * @throws Failure if the user declines, or cannot be asked
  */
 export async function confirmFiles(

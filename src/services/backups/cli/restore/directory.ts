@@ -5,8 +5,8 @@ import { unlessMissing } from '../../../../lib/files.js';
 import { exitCodes, Failure } from '../../../../cli/command.js';
 
 /**
- * Creates the empty directory for the files of a volume, in a parent that only this user can enter. The backup decides on the rights
- * of the directory itself, and it can contain devices and setuid programs.
+ * Creates the empty directory for the files of a volume, in a parent that only this user can enter. The
+ * backup decides on the rights of the directory itself, and it can contain devices and setuid programs.
  * @throws Failure if others can enter the parent, or if the directory has files
  */
 export async function prepareDirectory(directory: string): Promise<void> {

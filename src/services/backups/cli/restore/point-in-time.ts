@@ -5,8 +5,8 @@ import type { ValueType } from '../../../../cli/command-line/values.js';
 const TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,9})?)?)? ?(Z|UTC|[+-]\d\d:\d\d)?$/;
 
 /**
- * Returns the last millisecond that the user means, or undefined if the text is no time. So `03:00` includes a backup of 03:00:20,
- * and a date includes the backups of that day. A time without a zone is local.
+ * Returns the last millisecond that the user means, or undefined if the text is no time. So `03:00` includes
+ * a backup of 03:00:20, and a date includes the backups of that day. A time without a zone is local.
  */
 export function parsePointInTime(typed: string, nowMs: number): number | undefined {
   const agoMs = parseDuration(typed);

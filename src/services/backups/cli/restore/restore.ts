@@ -87,7 +87,10 @@ class Restore {
     return this.#output({ restores: this.#plan.restores, files }, text);
   }
 
-  /** Begins all operations and writes all files before it waits, so that the plugin can finish without this command. */
+  /**
+   * Begins all operations and writes all files before it waits, so that the plugin can finish without this
+   * command.
+   */
   async carryOut(projects: readonly PlannedProject[]): Promise<Output> {
     let following = Promise.resolve();
     for (const planned of this.#plan.restores) {

@@ -1,6 +1,6 @@
 /**
- * Tests which of three members gets a call. Like etcd3, the test runs the policies of the members one after the other, until
- * one makes the call.
+ * Tests which of three members gets a call. Like etcd3, the test runs the policies of the members one after
+ * the other, until one makes the call.
  */
 import { PassThrough } from 'node:stream';
 import { beforeEach, describe, expect, it, vi } from 'vitest';

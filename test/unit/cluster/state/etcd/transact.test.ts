@@ -32,7 +32,10 @@ const answer = (succeeded: boolean, stored?: { value: string; revision: number }
     ],
   });
 
-/** An etcd client whose answers are given in order: a real network cannot be made to produce these orders of arrival. */
+/**
+ * An etcd client whose answers are given in order: a real network cannot be made to produce these orders of
+ * arrival.
+ */
 class ScriptedClient extends EtcdClient {
   readonly answers: (() => Promise<unknown>)[];
 

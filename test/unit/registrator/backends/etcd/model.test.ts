@@ -32,8 +32,8 @@ interface Process {
 }
 
 /**
- * Several owners on one shared state that may fail or lose answers. Records a violation if a key vanishes although an owner
- * claims it.
+ * Several owners on one shared state that may fail or lose answers. Records a violation if a key vanishes
+ * although an owner claims it.
  */
 class World {
   readonly state: State = createMemoryState();
@@ -168,7 +168,8 @@ class World {
     this.trouble = 0;
     await process.backend.close('withdraw');
     this.processes.delete(owner);
-    // If the answer to a write was lost, the owner may not know of that claim yet. Then it ends with its lease.
+    // If the answer to a write was lost, the owner may not know of that claim yet. Then it ends with its
+    // lease.
     if (this.hasLostAnswer) for (const id of process.leases) if (!shared.has(id)) await this.#expire(id);
     for (const id of process.leases) if (shared.has(id)) this.left.add(id);
     this.wanted.get(owner)?.clear();

@@ -10,7 +10,9 @@ interface Given {
   readonly image?: string;
   readonly env?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
-  /** By port, for example `6379/tcp`: its bindings as `ip:port`. Without bindings the port is only exposed. */
+  /**
+   * By port, for example `6379/tcp`: its bindings as `ip:port`. Without bindings the port is only exposed.
+   */
   readonly ports?: Readonly<Record<string, readonly string[]>>;
   readonly networks?: Readonly<Record<string, object>>;
   readonly state?: object;

@@ -1,4 +1,7 @@
-/** Which backups expire. Each run is named by its day in March; a row says which backups the repository has, and which of them stay. */
+/**
+ * Which backups expire. Each run is named by its day in March; a row says which backups the repository has,
+ * and which of them stay.
+ */
 import { describe, expect, it } from 'vitest';
 import type { Backup } from '../../../../../src/services/backups/format.js';
 import {

@@ -33,7 +33,10 @@ async function start(backup: string, size = '1G'): Promise<BackupCluster> {
   return cluster;
 }
 
-/** Writes each day, such as `2026-03-01`, into the volume, and lets both hosts check their schedules on that day. */
+/**
+ * Writes each day, such as `2026-03-01`, into the volume, and lets both hosts check their schedules on that
+ * day.
+ */
 async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void> {
   for (const day of days) {
     vi.setSystemTime(`${day}T01:00:00Z`);
@@ -174,7 +177,8 @@ it('comes to rest if the hosts of a project have different clocks', async () => 
   const cluster = await startShop('daily:3');
   const clocks = { one: '2026-03-01T01:00:00Z', two: '2026-03-02T02:00:00Z' };
   cluster.restic.now = () => new Date('2026-03-09');
-  // All hosts of the test read one clock. So it shows the time of the host that asks, and another one when the backup runs.
+  // All hosts of the test read one clock. So it shows the time of the host that asks, and another one when
+  // the backup runs.
   const { operations } = cluster.plugin('two');
   const begin = operations.begin.bind(operations);
   vi.spyOn(operations, 'begin').mockImplementation((...words) => {

@@ -1,4 +1,7 @@
-/** What `status`, the metrics and the URLs learn about backups. The tests set the clock, and ask the host without the data. */
+/**
+ * What `status`, the metrics and the URLs learn about backups. The tests set the clock, and ask the host
+ * without the data.
+ */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { backupsLine } from '../../../../../src/services/backups/cli/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
