@@ -52,7 +52,7 @@ import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
 import { isStoredOn, replicaOf } from './records/volume.js';
 import { LocalVolumeService } from './requests/local-service.js';
-import type { ServiceDeps } from './service-deps.js';
+import type { ConnectedDeps } from './connected-deps.js';
 import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
 import { serveIo } from './space/io-query.js';
@@ -438,15 +438,15 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
     converger,
     work,
   });
-  const serviceDeps: ServiceDeps = { ...deps, converger, work, spaces, waiting };
+  const connected: ConnectedDeps = { ...deps, converger, work, spaces, waiting };
   return {
-    service: new LocalVolumeService(serviceDeps),
-    trashService: new TrashService(serviceDeps),
-    upkeep: new Upkeep(serviceDeps),
+    service: new LocalVolumeService(connected),
+    trashService: new TrashService(connected),
+    upkeep: new Upkeep(connected),
     spaces,
     waiting,
     work,
     releaseFromUnavailableHost: (ctx, volume) =>
-      work.locks.run(ctx, volume.name, () => releaseFromUnavailableNode(ctx, serviceDeps, volume)),
+      work.locks.run(ctx, volume.name, () => releaseFromUnavailableNode(ctx, connected, volume)),
   };
 }

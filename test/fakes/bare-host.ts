@@ -23,7 +23,7 @@ import { VolumeWork } from '../../src/volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import { newAttachmentRecord } from '../../src/volumes/records/volume.js';
-import type { ServiceDeps } from '../../src/volumes/service-deps.js';
+import type { ConnectedDeps } from '../../src/volumes/connected-deps.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import { stub } from '../support/stub.js';
 import { createFakeDataPlane } from './data-plane.js';
@@ -96,7 +96,7 @@ export class BareHost {
   };
   cache!: RecordCache;
   records!: VolumeRecords;
-  deps!: ServiceDeps;
+  deps!: ConnectedDeps;
   #isStarting = true;
   readonly #racing: Writes[] = [];
 
@@ -175,6 +175,6 @@ export class BareHost {
     const converger = new Converger(deps);
     const work = new VolumeWork(deps, converger);
     work.converge = () => Promise.resolve();
-    this.deps = stub<ServiceDeps>({ ...deps, converger, work });
+    this.deps = stub<ConnectedDeps>({ ...deps, converger, work });
   }
 }

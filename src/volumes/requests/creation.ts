@@ -17,7 +17,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { describeDifference, type VolumeSpec } from '../../config/volume-options/options.js';
 import type { VolumeDeps } from '../deps.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
@@ -67,7 +67,7 @@ interface PendingCreate {
  * @throws `conflict` if the volume exists with other options or is being removed, `unavailable` if no host
  * can store it
  */
-export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolume): Promise<void> {
+export async function createVolume(ctx: Ctx, deps: ConnectedDeps, request: NewVolume): Promise<void> {
   const { records } = deps;
   /** Host -> why it could not create the volume. */
   const failed = new Map<string, string>();
@@ -92,7 +92,7 @@ export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolu
   }
 }
 
-function mayChooseAgain({ signal }: Ctx, deps: ServiceDeps, request: NewVolume): boolean {
+function mayChooseAgain({ signal }: Ctx, deps: ConnectedDeps, request: NewVolume): boolean {
   return isPlaced(deps, request) && !signal.aborted;
 }
 
@@ -102,7 +102,7 @@ function mayChooseAgain({ signal }: Ctx, deps: ServiceDeps, request: NewVolume):
  */
 async function begin(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   request: NewVolume,
   failed: ReadonlyMap<string, string>,
 ): Promise<PendingCreate | null> {
@@ -147,7 +147,7 @@ function differenceTo(
  * Returns the volume that has this name; null if the name is free.
  * @throws `conflict` while that volume is being removed
  */
-async function findExisting(ctx: Ctx, deps: ServiceDeps, name: string): Promise<VolumeRecord | null> {
+async function findExisting(ctx: Ctx, deps: ConnectedDeps, name: string): Promise<VolumeRecord | null> {
   const { records } = deps;
   const known = records.volume(name);
   // Another host may still be removing a volume that it could not create.
@@ -165,7 +165,7 @@ async function findExisting(ctx: Ctx, deps: ServiceDeps, name: string): Promise<
  */
 async function insertRecords(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   request: NewVolume,
   failed: ReadonlyMap<string, string>,
 ): Promise<boolean> {
@@ -235,7 +235,7 @@ async function placeOn(
 /** Returns null if the volume is ready or gone, otherwise why its host could not create it. */
 async function waitForHost(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   { volume, host }: PendingCreate,
 ): Promise<AppError | null> {
   const isHere = host === deps.node;
@@ -256,7 +256,7 @@ async function waitForHost(
  */
 export async function waitUntilCreated(
   ctx: Ctx,
-  { records, liveness, node: here }: ServiceDeps,
+  { records, liveness, node: here }: ConnectedDeps,
   { name, id }: VolumeRecord,
 ): Promise<void> {
   for (;;) {
@@ -278,7 +278,7 @@ export async function waitUntilCreated(
  * Cancels the create, unless another call began it and its host may still finish. Returns true if the volume
  * is gone.
  */
-async function cancel(deps: ServiceDeps, { volume, host, isNew }: PendingCreate): Promise<boolean> {
+async function cancel(deps: ConnectedDeps, { volume, host, isNew }: PendingCreate): Promise<boolean> {
   const { background, liveness, node, records, work } = deps;
   const ctx = withDeadline(background, CANCEL_MS);
   const { name } = volume;

@@ -15,7 +15,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import type { VolumeKey } from '../records/volume-records.js';
@@ -54,13 +54,13 @@ const UNDO_MS = 3000;
 
 /** The volume service of a plugin that has started. */
 export class LocalVolumeService implements VolumeService {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
   readonly #work: VolumeWork;
   readonly #owners: KeptOwners;
   readonly #preparation: MountPreparation;
   readonly #releases: Releases;
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
     this.#work = deps.work;
     this.#owners = new KeptOwners(deps);

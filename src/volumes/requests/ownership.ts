@@ -8,7 +8,7 @@ import { sleep } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../records/liveness.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { volumeInUseError } from '../volume-errors.js';
 
 /**
@@ -31,7 +31,7 @@ interface Owner {
  * @throws `in_use` if a container on any host has the volume, `unavailable` if a host does not say whether it
  * has one
  */
-export async function rejectIfOwned(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<number> {
+export async function rejectIfOwned(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<number> {
   const { engine, node, records } = deps;
   if (volume.status !== 'ready') return Infinity;
   const here = new Set(await engine.volumeUsers(ctx, volume.name, 'all'));
@@ -43,7 +43,7 @@ export async function rejectIfOwned(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
 
 async function rejectIfOwnedBy(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   others: readonly string[],
 ): Promise<number> {
@@ -90,7 +90,7 @@ interface Answer {
 
 async function askHost(
   ctx: Ctx,
-  { inventory, liveness, records }: ServiceDeps,
+  { inventory, liveness, records }: ConnectedDeps,
   { name, other, request }: Question,
 ): Promise<Answer> {
   const report = await inventory.read(ctx, other);
@@ -107,7 +107,7 @@ async function askHost(
   };
 }
 
-function ownedError(deps: ServiceDeps, volume: VolumeRecord, owners: readonly Owner[]): AppError {
+function ownedError(deps: ConnectedDeps, volume: VolumeRecord, owners: readonly Owner[]): AppError {
   const { liveness, node, records } = deps;
   const { name } = volume;
   const holder = records.usedBy(volume);
@@ -125,7 +125,7 @@ function ownedError(deps: ServiceDeps, volume: VolumeRecord, owners: readonly Ow
   );
 }
 
-function unknownError(deps: ServiceDeps, name: string, silent: readonly string[]): AppError {
+function unknownError(deps: ConnectedDeps, name: string, silent: readonly string[]): AppError {
   const { liveness, records } = deps;
   const unavailable = silent.find((node) => isUnavailable(liveness, node));
   const why =
@@ -136,7 +136,7 @@ function unknownError(deps: ServiceDeps, name: string, silent: readonly string[]
   return new AppError('unavailable', `volume ${name} cannot be removed now: ${why}`);
 }
 
-function describeUnavailable({ records }: ServiceDeps, node: string): string {
+function describeUnavailable({ records }: ConnectedDeps, node: string): string {
   const host = records.nodeName(node);
   return `Host ${host} is unavailable: start it or reconnect it. If it is lost, run "docker openebs node rm ${host}" first`;
 }

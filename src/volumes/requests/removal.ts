@@ -16,7 +16,7 @@ import { checkRemovable } from '../storing/data-problems.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode, isReachableFrom } from '../records/volume.js';
 import { beingRemovedError, rejectIfDuplicateNode } from '../volume-errors.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { rejectIfOwned } from './ownership.js';
 
 const POLL_MS = 25;
@@ -28,7 +28,7 @@ const SNAPSHOT_MS = 10_000;
  * Waits briefly while a snapshot has the volume: a schedule may have begun one just before the removal. Call
  * it before taking the volume's lock, which the snapshot may need.
  */
-export async function waitForSnapshot(ctx: Ctx, { records }: ServiceDeps, name: string): Promise<void> {
+export async function waitForSnapshot(ctx: Ctx, { records }: ConnectedDeps, name: string): Promise<void> {
   const { signal } = withDeadline(ctx, SNAPSHOT_MS);
   while (!signal.aborted && records.readableVolume(name)?.reservation?.kind === 'snapshot')
     await sleep(POLL_MS, signal);
@@ -41,7 +41,7 @@ export async function waitForSnapshot(ctx: Ctx, { records }: ServiceDeps, name: 
  */
 export async function removeVolume(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   name: string,
   { skipsTrash }: { readonly skipsTrash: boolean },
 ): Promise<void> {
@@ -69,7 +69,7 @@ export async function removeVolume(
  */
 async function markRemoving(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   skipsTrash: boolean,
 ): Promise<void> {
@@ -88,7 +88,7 @@ async function markRemoving(
  */
 async function abandonIfHostUnavailable(
   ctx: Ctx,
-  { liveness, records }: ServiceDeps,
+  { liveness, records }: ConnectedDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
   const host = storingNode(volume);
@@ -102,7 +102,7 @@ async function abandonIfHostUnavailable(
  */
 export async function releaseFromUnavailableNode(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
   const { records, liveness, failoverAfterMs, node, work } = deps;
@@ -133,7 +133,7 @@ export async function releaseFromUnavailableNode(
  */
 export async function waitUntilRemoved(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   { name, id }: VolumeRecord,
 ): Promise<void> {
   const { records, liveness } = deps;
@@ -161,12 +161,12 @@ export async function waitUntilRemoved(
  * True if another node is removing the volume. This host then treats the volume as gone, because nothing of
  * it is here.
  */
-export function isRemovedElsewhere({ records, node }: ServiceDeps, volume: VolumeRecord): boolean {
+export function isRemovedElsewhere({ records, node }: ConnectedDeps, volume: VolumeRecord): boolean {
   return volume.status === 'removing' && !isReachableFrom(volume, node) && records.holder(volume.id) !== node;
 }
 
 /** Says that the volume is being removed, and what to do if its host is unavailable. */
-export function removalPending({ records, node, liveness }: ServiceDeps, volume: VolumeRecord): AppError {
+export function removalPending({ records, node, liveness }: ConnectedDeps, volume: VolumeRecord): AppError {
   const { name } = volume;
   const host = storingNode(volume);
   if (host === null || host === node || !isUnavailable(liveness, host)) return beingRemovedError(name);
@@ -183,7 +183,7 @@ export function removalPending({ records, node, liveness }: ServiceDeps, volume:
  */
 export async function removeIfHostLeftCluster(
   ctx: Ctx,
-  { records, liveness, counts, node, failoverAfterMs }: ServiceDeps,
+  { records, liveness, counts, node, failoverAfterMs }: ConnectedDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
   const host = storingNode(volume);

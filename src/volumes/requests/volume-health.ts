@@ -6,7 +6,7 @@ import { IMPORTING } from '../../docker/importing.js';
 import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../cluster/state/records.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import { controllerOf, optionsOf, storingNode } from '../records/volume.js';
@@ -29,7 +29,7 @@ export interface Health {
 
 /** Returns the state of the volume and its problems on all hosts. `space` is null if it is unknown. */
 export function healthOf(
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   hosts: KnownHosts,
   space: SpaceReport | null,
@@ -56,14 +56,14 @@ function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): str
   return full === null ? [] : [fullText(full, described, files.used)];
 }
 
-function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
+function isDataMissing(deps: ConnectedDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
   const host = controllerOf(volume);
   if (host === deps.node) return isLostHere(deps, volume);
   return nodes.find(({ id }) => id === host)?.problems?.lost?.includes(volume.name) === true;
 }
 
 /** Whether this host should have the volume's data, and has found that it is missing. */
-export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boolean {
+export function isLostHere({ work }: ConnectedDeps, { name }: VolumeRecord): boolean {
   return work.problems.get(name)?.isLost === true;
 }
 
@@ -71,7 +71,7 @@ export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boole
  * Returns the health of a volume whose host does not answer. Returns null if that host runs, and its plugin
  * too.
  */
-function absenceOf(deps: ServiceDeps, volume: VolumeRecord, { nameOf }: KnownHosts): Health | null {
+function absenceOf(deps: ConnectedDeps, volume: VolumeRecord, { nameOf }: KnownHosts): Health | null {
   const { liveness, node, records } = deps;
   const host = storingNode(volume) ?? node;
   if (host === node) return null;
@@ -95,7 +95,7 @@ function absenceOf(deps: ServiceDeps, volume: VolumeRecord, { nameOf }: KnownHos
 }
 
 /** In a cluster each problem begins with the host that reports it, because its remedy is for that host. */
-function reportsOf(deps: ServiceDeps, volume: VolumeRecord, { nodes, nameOf }: KnownHosts): string[] {
+function reportsOf(deps: ConnectedDeps, volume: VolumeRecord, { nodes, nameOf }: KnownHosts): string[] {
   const { liveness, node } = deps;
   const own = reportedProblemOf(deps, volume);
   const others = nodes.filter(({ id }) => id !== node);
@@ -114,7 +114,7 @@ function problemIn(problems: Readonly<Record<string, string>>, name: string): st
 }
 
 /** The problem that this host has with the volume, also one that concerns no other host. */
-export function ownProblemOf(deps: ServiceDeps, { id, name }: VolumeRecord): string | null {
+export function ownProblemOf(deps: ConnectedDeps, { id, name }: VolumeRecord): string | null {
   const measured = deps.use.of(id);
   const problem = deps.work.problems.get(name)?.text ?? (measured && stalledProblemOf(measured));
   return problem ?? (waitsForImage(deps, id) ? IMPORTING : null);
@@ -123,7 +123,7 @@ export function ownProblemOf(deps: ServiceDeps, { id, name }: VolumeRecord): str
 /**
  * Whether another host wants a volume of this one, whose target cannot start during the import of its image.
  */
-function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeId: string): boolean {
+function waitsForImage({ isImportingImage, node, records }: ConnectedDeps, volumeId: string): boolean {
   if (isImportingImage?.() !== true || records.readableTarget(volumeId)?.node !== node) return false;
   const attachment = attempt(() => records.attachment(volumeId));
   return attachment ? attachment.node !== node && attachment.admitted !== true : false;
@@ -133,7 +133,7 @@ function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeI
  * Returns the problem that this host reports to the others. There is none if this host neither stores nor
  * uses the volume, because a mount that failed here says nothing about the volume.
  */
-export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): string | null {
+export function reportedProblemOf(deps: ConnectedDeps, volume: VolumeRecord): string | null {
   const { node, records, work } = deps;
   const problem = ownProblemOf(deps, volume);
   if (problem === null) return null;

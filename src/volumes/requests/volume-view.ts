@@ -19,7 +19,7 @@ import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './vo
 import type { VolumeListEntry, VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
 import { describePopulating } from '../volume-errors.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 
 /**
  * Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a
@@ -30,13 +30,13 @@ export function viewUnreadable({ name, createdAt, reason }: UnreadableVolume): V
 }
 
 /** Reads the hosts of the cluster. Call it once for a list of volumes. */
-export function knownHosts({ records }: ServiceDeps): KnownHosts {
+export function knownHosts({ records }: ConnectedDeps): KnownHosts {
   return { nodes: records.nodeRecords(), nameOf: records.nodeNames() };
 }
 
 /** Returns all that Docker's list needs. The status would take many times as long. */
 export function listVolume(
-  { counts, paths }: ServiceDeps,
+  { counts, paths }: ConnectedDeps,
   { id, name, createdAt }: VolumeRecord,
 ): VolumeListEntry {
   const mountpoint = counts.total(id) > 0 ? `${paths.mountpoint(id)}/${DATA_DIRECTORY}` : '';
@@ -45,7 +45,7 @@ export function listVolume(
 
 /** Returns the output of `docker volume inspect`. It contains no secrets. */
 export function viewVolume(
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   hosts = knownHosts(deps),
   deleted = restorableVolumes(deps),
@@ -126,7 +126,7 @@ interface RelatedRecords {
 }
 
 /** Reports a damaged record as the volume's problem, so that the other volumes can still be listed. */
-function readRelated({ extensions, records }: ServiceDeps, volume: VolumeRecord): RelatedRecords {
+function readRelated({ extensions, records }: ConnectedDeps, volume: VolumeRecord): RelatedRecords {
   const { id } = volume;
   try {
     return {
@@ -141,7 +141,7 @@ function readRelated({ extensions, records }: ServiceDeps, volume: VolumeRecord)
 
 /** The target's host prefers its own observation, because it updates the record a moment later. */
 function vsmOf(
-  { converger }: ServiceDeps,
+  { converger }: ConnectedDeps,
   { volumeId, node, isAsleep }: TargetRecord,
   attachment: AttachmentRecord | null,
 ): NonNullable<VolumeStatus['vsm']> {

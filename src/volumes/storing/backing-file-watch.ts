@@ -7,12 +7,12 @@ import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { findReplacedFile } from './data-problems.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 
 /** Watches and guards the backing files of the volumes that this host stores. */
 export class BackingFileWatch {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
   #isChecking = false;
   #isServing = true;
   /** Volume ID -> identity of its backing file at the last check. */
@@ -23,7 +23,7 @@ export class BackingFileWatch {
    */
   readonly #written = new Map<string, { readonly volume: VolumeRecord; isConfirmed: boolean }>();
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
   }
 

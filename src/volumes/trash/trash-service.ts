@@ -10,7 +10,7 @@ import { scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import {
@@ -50,9 +50,9 @@ export interface TrashRestoreResult {
 
 /** Lists, restores and purges deleted volumes. */
 export class TrashService {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
   }
 

@@ -8,7 +8,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { targetSpec, wantedOf } from '../converge/wanted.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isControlledBy, isHeldByOperation, isRestoring, replicaOf } from '../records/volume.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { recordAdmission } from '../storing/admissions.js';
 import { findDataProblem } from '../storing/data-problems.js';
 
@@ -19,7 +19,7 @@ import { findDataProblem } from '../storing/data-problems.js';
 const RECORD_MS = 1000;
 
 /** Updates the problem that the volume's Status shows. Returns true if there is none. */
-export async function reportProblem(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<boolean> {
+export async function reportProblem(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<boolean> {
   const { converger, work } = deps;
   const problem =
     (await findDataProblem(ctx, deps, volume)) ?? (await converger.using.deadDevices.problemOf(volume));
@@ -29,7 +29,7 @@ export async function reportProblem(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
 }
 
 /** Returns true if this host still has to carry out a step of a growth. */
-export function isGrowing(deps: ServiceDeps, volume: VolumeRecord): boolean {
+export function isGrowing(deps: ConnectedDeps, volume: VolumeRecord): boolean {
   const { counts, node } = deps;
   if (isControlledBy(volume, node) && mustReplicaGrow(volume)) return true;
   return (counts.total(volume.id) > 0 || isHeldByOperation(volume, node)) && mustGrowMounted(volume);
@@ -39,7 +39,7 @@ export function isGrowing(deps: ServiceDeps, volume: VolumeRecord): boolean {
  * Returns true if the volume needs no further check: no step waits for the engine, for etcd or for time, and
  * an event would announce each change.
  */
-export function isAtRest(deps: ServiceDeps, { id, status, provision }: VolumeRecord): boolean {
+export function isAtRest(deps: ConnectedDeps, { id, status, provision }: VolumeRecord): boolean {
   const { converger, counts, node, records } = deps;
   const attachment = records.attachment(id);
   const isMounted = counts.total(id) > 0;
@@ -59,7 +59,7 @@ export function isAtRest(deps: ServiceDeps, { id, status, provision }: VolumeRec
 /**
  * Tells the other hosts whom the target has admitted, and whether it is asleep. Returns false if that failed.
  */
-export async function recordTarget(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<boolean> {
+export async function recordTarget(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<boolean> {
   const { converger, node, records } = deps;
   try {
     await recordAdmission(ctx, deps, volume);
@@ -82,7 +82,7 @@ export async function recordTarget(ctx: Ctx, deps: ServiceDeps, volume: VolumeRe
 /** Writes the failure of a create or a restore to the volume's record, for the host that waits for it. */
 export async function recordFailure(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   reason: unknown,
 ): Promise<void> {
@@ -102,7 +102,7 @@ function isAwaited(volume: VolumeRecord): boolean {
 /**
  * Stops serving the volume on a host that has the node ID of another one: the data here is an outdated copy.
  */
-export async function stopServing(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<void> {
+export async function stopServing(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<void> {
   const { name } = volume;
   const { targets } = deps;
   const wanted = wantedOf(deps, name, 'direct');

@@ -7,7 +7,7 @@ import type { LostWrites } from '../../dataplane/pools/file/hidden-files.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { requirePlanned, targetSpec, wantedOf } from '../converge/wanted.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { hiddenBy } from '../using/dead-devices.js';
 import { endCachedReads } from '../using/fencing.js';
 
@@ -19,7 +19,7 @@ const FLUSH_MS = 300;
  * is no step of a plan, because it must not wait for etcd or the engine. The caller holds the volume's lock.
  * Never rejects: the next check tries again.
  */
-export async function stopHiddenWrites(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<void> {
+export async function stopHiddenWrites(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<void> {
   const { hiddenFiles, node, protection, records } = deps;
   if (!isStoredOn(volume, node) || records.holder(volume.id) === undefined) return;
   try {
@@ -41,7 +41,7 @@ export async function stopHiddenWrites(ctx: Ctx, deps: ServiceDeps, volume: Volu
 /** Cuts the volume's device or target off from the file. Returns false if that was already done. */
 async function cutOff(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volume: VolumeRecord,
   { mountpoint }: LostWrites,
 ): Promise<boolean> {

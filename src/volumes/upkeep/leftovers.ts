@@ -14,7 +14,7 @@ import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { detachByForce } from '../using/fencing.js';
 
 const AT_ONCE = 4;
@@ -26,7 +26,7 @@ const TIMEOUT_MS = 25_000;
  */
 export async function removeLeftovers(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   devices: ReadonlySet<string>,
 ): Promise<void> {
   const { access, counts, node, paths, records, targets } = deps;
@@ -69,7 +69,7 @@ async function retryLater(ctx: Ctx, what: string, work: (limited: Ctx) => Promis
 /** Deletes the files of a volume that this host did not create in time. Returns false if files remain. */
 function deleteAbandoned(
   ctx: Ctx,
-  { node, pools, records, targets, work }: ServiceDeps,
+  { node, pools, records, targets, work }: ConnectedDeps,
   { id, name, pool }: { readonly id: string; readonly name: string; readonly pool: string },
 ): Promise<boolean> {
   return retryLater(
@@ -97,7 +97,7 @@ function deleteAbandoned(
 
 async function removeLeftoversOf(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volumeId: string,
   evictedEpoch?: number,
 ): Promise<void> {
@@ -114,7 +114,7 @@ async function removeLeftoversOf(
  */
 async function removeDevice(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   volumeId: string,
   evictedEpoch?: number,
 ): Promise<boolean> {

@@ -5,7 +5,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { recordDirectAttachment } from '../using/attach.js';
 import type { MountOrigin } from '../using/mount-counts.js';
 
@@ -33,7 +33,11 @@ const INSPECT_MS = 5000;
  * Brings the counts in line with the attachment and with the engine's containers. The caller holds the
  * volume's lock.
  */
-export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
+export async function correctCounts(
+  ctx: Ctx,
+  deps: ConnectedDeps,
+  volume: VolumeRecord,
+): Promise<CountState> {
   const { records, counts, node } = deps;
   const { name } = volume;
   if (counts.total(volume.id) > 0) {
@@ -56,7 +60,7 @@ export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
  * Compares the mount counts with the engine's containers. Removes counts that have no container, and adds
  * missing counts.
  */
-async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<CountState> {
+async function recount(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, engine, node, work } = deps;
   const isCounted = counts.total(volume.id) > 0;
   if (!isCounted && records.usedBy(volume) !== node) return 'counted';
@@ -81,7 +85,7 @@ async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promi
  */
 async function holdersAmong(
   ctx: Ctx,
-  { counts, engine }: ServiceDeps,
+  { counts, engine }: ConnectedDeps,
   { id }: VolumeRecord,
   users: readonly string[],
 ): Promise<number> {
@@ -103,7 +107,7 @@ async function holdersAmong(
  */
 async function isStale(
   ctx: Ctx,
-  deps: ServiceDeps,
+  deps: ConnectedDeps,
   { id, name, fs }: VolumeRecord,
   origin: MountOrigin,
 ): Promise<boolean> {

@@ -18,7 +18,7 @@ import {
   isStoredOn,
   replicaOn,
 } from '../records/volume.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { isDuplicateNode } from '../volume-errors.js';
 import {
@@ -47,7 +47,7 @@ type Which = 'all' | 'urgent';
 
 /** Decides when each volume is checked, and runs that check under the volume's lock. */
 export class Upkeep {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
   readonly #files: BackingFileWatch;
   /** Checks each target when its idle time ends, so that it falls asleep then. `follow` creates it. */
   #idleTargets: WorkQueue | null = null;
@@ -58,13 +58,13 @@ export class Upkeep {
   /** Names of the shared pools whose regular check is in progress. */
   readonly #busyPools = new Set<string>();
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
     this.#files = new BackingFileWatch(deps);
   }
 
   /** Knows when something has last happened on this host. */
-  get changes(): Pick<ServiceDeps['work']['changes'], 'note' | 'noteAll' | 'quietMs'> {
+  get changes(): Pick<ConnectedDeps['work']['changes'], 'note' | 'noteAll' | 'quietMs'> {
     return this.#deps.work.changes;
   }
 
@@ -404,7 +404,7 @@ function createCheckQueue(
   });
 }
 
-function concernsThisHost(deps: ServiceDeps, volume: VolumeRecord, devices: ReadonlySet<string>): boolean {
+function concernsThisHost(deps: ConnectedDeps, volume: VolumeRecord, devices: ReadonlySet<string>): boolean {
   const { records, counts, node, converger } = deps;
   if (devices.has(volume.id) || counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id))
     return true;

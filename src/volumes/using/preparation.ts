@@ -14,7 +14,7 @@
 import { withDeadline } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { storingNode } from '../records/volume.js';
 
 /** Volumes that were prepared together. */
@@ -34,11 +34,11 @@ const MAX_VOLUMES = 16;
 
 /** Mounts the other volumes of a starting container before Docker asks for them. */
 export class MountPreparation {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
   /** By volume name. */
   readonly #groups = new Map<string, Group>();
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
   }
 

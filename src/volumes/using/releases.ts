@@ -7,7 +7,7 @@
  */
 import { withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { ServiceDeps } from '../service-deps.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode } from '../records/volume.js';
 
@@ -18,11 +18,11 @@ const POLL_MS = 250;
 
 /** Releases volumes, and lets a new mount interrupt that. */
 export class Releases {
-  readonly #deps: ServiceDeps;
+  readonly #deps: ConnectedDeps;
   /** By volume name: ends the wait of all unmounts in progress. */
   readonly #interruptions = new Map<string, AbortController>();
 
-  constructor(deps: ServiceDeps) {
+  constructor(deps: ConnectedDeps) {
     this.#deps = deps;
   }
 

@@ -6,7 +6,7 @@ import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { waitUntilCreated } from '../../../../src/volumes/requests/creation.js';
-import type { ServiceDeps } from '../../../../src/volumes/service-deps.js';
+import type { ConnectedDeps } from '../../../../src/volumes/connected-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { sleep } from '../../../support/exec.js';
@@ -338,12 +338,12 @@ it('the wait for a volume ends when a newer one has its name, because the waitin
   await create('db', { node: 'two' });
   const { key, value } = (await memory.get(ctx, keys.volume('db')))!;
   const former = records.volume.decode(key, value);
-  const deps = stub<ServiceDeps>({
-    records: stub<ServiceDeps['records']>({
+  const deps = stub<ConnectedDeps>({
+    records: stub<ConnectedDeps['records']>({
       volume: () => ({ ...former, id: 'v999999999', status: 'creating' }),
       nodeName: (node) => node,
     }),
-    liveness: stub<ServiceDeps['liveness']>({ unavailableMs: () => 0 }),
+    liveness: stub<ConnectedDeps['liveness']>({ unavailableMs: () => 0 }),
   });
   const ended = { ...ctx, signal: AbortSignal.abort() };
   await expect(waitUntilCreated(ended, deps, former)).resolves.toBeUndefined();

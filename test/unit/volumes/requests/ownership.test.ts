@@ -3,7 +3,7 @@ import type { Ctx } from '../../../../src/context.js';
 import type { HostInventory } from '../../../../src/cluster/inventory/inventory.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import type { ServiceDeps } from '../../../../src/volumes/service-deps.js';
+import type { ConnectedDeps } from '../../../../src/volumes/connected-deps.js';
 import { rejectIfOwned } from '../../../../src/volumes/requests/ownership.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -59,7 +59,11 @@ function remove(others: Readonly<Record<string, Other>>, status = 'ready'): Prom
     },
   };
   // The casts: only these methods and fields are used.
-  return rejectIfOwned(ctx, deps as unknown as ServiceDeps, { id: 'v1', name: 'db', status } as VolumeRecord);
+  return rejectIfOwned(
+    ctx,
+    deps as unknown as ConnectedDeps,
+    { id: 'v1', name: 'db', status } as VolumeRecord,
+  );
 }
 
 it('a volume is free if every host has listed its containers after the request, and none has the volume', async () => {

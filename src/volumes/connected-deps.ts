@@ -9,7 +9,7 @@ import type { WaitingContainers } from './waiting/waiting-containers.js';
  * Adds the parts that are themselves built from `VolumeDeps`. All callers share them, and with them the lock
  * of each volume.
  */
-export interface ServiceDeps extends VolumeDeps {
+export interface ConnectedDeps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;
   readonly spaces: SpaceReports;
