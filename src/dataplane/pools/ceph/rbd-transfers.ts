@@ -1,5 +1,5 @@
 /**
- * The transfers of a Ceph pool. The incoming image receives each snapshot in turn, and Ceph takes a snapshot
+ * The transfers of a Ceph pool. The incoming image receives the snapshots in order, and Ceph takes a snapshot
  * after each. The live data comes last. So only the differences are transferred and take space.
  */
 import type { Duplex } from 'node:stream';
