@@ -43,7 +43,7 @@ const nowMs = () => Number(process.hrtime.bigint()) / 1e6;
 
 /** Counts the requests in the library etcd3, because the client of the plugin does not report them. */
 async function throughProduct(): Promise<Write> {
-  const { createEtcdState } = (await import(`${dist}/state/etcd/etcd-state.js`)) as typeof EtcdState;
+  const { createEtcdState } = (await import(`${dist}/cluster/state/etcd/etcd-state.js`)) as typeof EtcdState;
   const { KVClient } = createRequire(`${dist}/main.js`)('etcd3') as typeof Etcd3;
   // oxlint-disable-next-line typescript/unbound-method -- called below with its own client
   const { txn } = KVClient.prototype;
