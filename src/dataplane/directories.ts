@@ -39,11 +39,14 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
  * that somebody has copied out of a volume.
  */
 export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void> {
-  const own = new Set<unknown>(
+  // A path can lie deeper in the state directory, so its first part counts.
+  const ownNames = new Set(
     Object.values(paths)
       .flat()
-      .filter((one) => one !== paths.pools),
+      .filter((one): one is string => typeof one === 'string')
+      .map((one) => path.relative(paths.state, one).split(path.sep)[0]),
   );
+  ownNames.delete(path.basename(paths.pools));
   const giveBack = async (directory: string, isOurs: (name: string) => boolean) => {
     const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
     const files = names.filter(isOurs).map((name) => paths.view(path.join(directory, name)));
@@ -55,7 +58,7 @@ export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void>
   };
   const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
   const all = [
-    giveBack(paths.state, (name) => own.has(path.join(paths.state, name))),
+    giveBack(paths.state, (name) => ownNames.has(name)),
     ...pools.map((pool) => onPool(pool, () => giveBack(paths.pool(pool), (name) => VOLUME_ID.test(name)))),
   ];
   for (const result of await Promise.allSettled(all))

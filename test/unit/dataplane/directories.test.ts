@@ -56,6 +56,15 @@ describe("the plugin's directories", () => {
     expect(logged).toEqual([]);
   });
 
+  it('return to root also if they belong to a service, or lie deeper in the state directory', async () => {
+    paths = createHostPaths(path.join(top, 'host'), path.join(top, 'mnt'), undefined, ['audits']);
+    const directories = [path.join(paths.state, 'audits'), paths.pins].map(paths.view);
+    for (const directory of directories) await mkdir(directory, { recursive: true });
+    execFileSync('chown', ['-R', '1000', paths.view(paths.state)]);
+    await make();
+    for (const directory of directories) expect((await stat(directory)).uid, directory).toBe(0);
+  });
+
   it('keep the owners of files that somebody else has put there', async () => {
     await make();
     const files = [path.join(paths.state, 'rescued'), path.join(paths.pool('default'), 'v000000000/rescued')];
