@@ -196,9 +196,14 @@ function entriesOf(ofServices: ServiceOptions): Entry[] {
   return [...Object.entries(volumeOptions), ...Object.entries(ofServices)];
 }
 
-/** A record lacks the option of a service if it is older than that option. */
-function valueOf(values: object, [field, { fallback }]: Entry): unknown {
-  return fallback === null || field in values ? Reflect.get(values, field) : fallback;
+/**
+ * The codec of a volume's record does not check the options of services, so one may be missing or damaged. It
+ * then counts as its default: a damaged value would get into a backup, and its restore would reject it.
+ */
+function valueOf(values: object, [field, { fallback, record }]: Entry): unknown {
+  const value: unknown = Reflect.get(values, field);
+  const isValid = Object.hasOwn(volumeOptions, field) || record.safeParse(value).success;
+  return isValid ? (value ?? fallback) : fallback;
 }
 
 /** The fields of the volume's record. */

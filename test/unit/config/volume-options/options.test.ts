@@ -1,12 +1,16 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { z } from 'zod';
 import { AppError } from '../../../../src/errors.js';
 import {
   describeDifference,
+  formatOptions,
+  inspectedOptions,
   type OptionDefaults,
   parseOptions,
   type VolumeSpec,
 } from '../../../../src/config/volume-options/options.js';
+import { option } from '../../../../src/config/volume-options/volume-option.js';
 import { fileSystems } from '../../../../src/config/values.js';
 
 const gib = 1024 ** 3;
@@ -361,5 +365,29 @@ describe('describeDifference', () => {
     [{ provision: 'thick' }, 'provision is thin, requested thick'],
   ])('names the option that %j changes', (options, expected) => {
     expect(describeDifference(parse({}), parse(options))).toBe(expected);
+  });
+});
+
+describe('the option of a service', () => {
+  const ofServices = {
+    auditPeriod: option({
+      name: 'audit',
+      meaning: 'audits the volume regularly',
+      allowed: 'daily',
+      record: z.enum(['', 'daily']),
+      fallback: '',
+      isInspected: true,
+    }),
+  };
+  const volumeWith = (auditPeriod: unknown) => ({ ...parse({}), auditPeriod });
+
+  it('is inspected and formatted like any other', () => {
+    expect(inspectedOptions(volumeWith('daily'), ofServices)).toHaveProperty('auditPeriod', 'daily');
+    expect(formatOptions(volumeWith('daily'), ofServices)).toHaveProperty('audit', 'daily');
+  });
+
+  it.each([undefined, 'dialy', 7, {}])('counts as its default if the record has %j', (value) => {
+    expect(inspectedOptions(volumeWith(value), ofServices)).not.toHaveProperty('auditPeriod');
+    expect(formatOptions(volumeWith(value), ofServices)).toEqual(formatOptions(parse({}), {}));
   });
 });
