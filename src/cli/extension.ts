@@ -15,6 +15,8 @@ export interface CliExtension extends ServiceViews {
   readonly hiddenCommands?: Readonly<Record<string, () => Promise<RunHidden>>>;
   /** The types of its events, which completion offers for `events --type`. */
   readonly eventTypes?: readonly string[];
+  /** Its options of volumes that can change, which the help of `volume update` lists. */
+  readonly changeableOptions?: readonly string[];
 }
 
 /** Commands, and their place in the help. */

@@ -17,8 +17,9 @@ import { volumeCommands } from './volumes.js';
 /** Returns the commands of the core and of the services, in the order in which users need them. */
 export function commandTableOf(extensions: readonly CliExtension[]): CommandTable {
   const eventTypes = extensions.flatMap((extension) => extension.eventTypes ?? []);
+  const changeable = extensions.flatMap((extension) => extension.changeableOptions ?? []);
   const first = new Map<string, readonly Command[]>([
-    ['Volumes', [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands]],
+    ['Volumes', [...volumeCommands(changeable), ...poolCommands, ...operationCommands, ...scheduleCommands]],
   ]);
   const later = new Map<string, readonly Command[]>([
     ['Health', healthCommands(eventTypes)],

@@ -8,7 +8,7 @@ const deletedVolumeName = text('NAME', async (admin) => {
   return [...new Set(volumes.map(({ name }) => name))];
 });
 
-export const volumeCommands: readonly Command[] = [
+const commonCommands: readonly Command[] = [
   withOptions({
     name: 'volume ls',
     summary: 'List volumes',
@@ -63,24 +63,30 @@ export const volumeCommands: readonly Command[] = [
     arguments: [{ type: volumeName }, { type: text('SIZE') }],
     load: async () => (await import('../resize.js')).resizeVolume,
   },
-  withOptions({
+];
+
+const forgetCommand: Command = {
+  name: 'volume forget',
+  summary: 'Remove volumes whose data is lost',
+  details:
+    'Use it if the host that stores a volume runs, but the data is lost, for example after the host was reinstalled. Deletes\n' +
+    'no data: if the disk comes back, "docker openebs status" shows where the data is.',
+  arguments: [{ type: volumeName, isRepeated: true }],
+  load: async () => (await import('../volumes.js')).forgetVolumes,
+};
+
+/** @param changeable the options of services that can change */
+export function volumeCommands(changeable: readonly string[]): readonly Command[] {
+  const updateCommand = withOptions({
     name: 'volume update',
     summary: 'Change options of a volume',
     details:
-      'These options can change: snapshots, autogrow, backup, backup-repo and backup-verify. Works on any host, also while\n' +
+      `These options can change: ${['autogrow', ...changeable].join(', ')}. Works on any host, also while\n` +
       'containers use the volume. Leave the options in a Compose file as they are: Compose offers to recreate a volume whose\n' +
       'options were edited.',
     arguments: [{ type: volumeName }],
-    options: { opt: repeated(text('KEY=VALUE'), 'Set an option, such as snapshots=hourly:24,daily:7', 'o') },
+    options: { opt: repeated(text('KEY=VALUE'), 'Set an option, such as autogrow=100G', 'o') },
     load: async () => (await import('../volume-options.js')).updateVolume,
-  }),
-  {
-    name: 'volume forget',
-    summary: 'Remove volumes whose data is lost',
-    details:
-      'Use it if the host that stores a volume runs, but the data is lost, for example after the host was reinstalled. Deletes\n' +
-      'no data: if the disk comes back, "docker openebs status" shows where the data is.',
-    arguments: [{ type: volumeName, isRepeated: true }],
-    load: async () => (await import('../volumes.js')).forgetVolumes,
-  },
-];
+  });
+  return [...commonCommands, updateCommand, forgetCommand];
+}

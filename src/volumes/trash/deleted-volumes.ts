@@ -96,6 +96,6 @@ export function notInTrashError({ records }: Deps, nameOrId: string): AppError {
   const detail =
     early === undefined
       ? '"docker openebs volume ls --deleted" lists those that can be restored'
-      : `${describeEarlyDeletion(early)}. If it has a backup, restore that ("docker openebs backup ls")`;
+      : `${describeEarlyDeletion(early)}. If it has a backup, restore that`;
   return new AppError('not_found', `the trash has no volume ${quote(nameOrId)}: ${detail}`);
 }

@@ -7,6 +7,7 @@ import { volumeColumns, volumeFacts } from './volumes.js';
 export const cli: CliExtension = {
   commands: [{ section: 'Backups', commands: backupCommands }],
   eventTypes: ['backup'],
+  changeableOptions: ['backup', 'backup-repo', 'backup-verify'],
   readStatus,
   volumeColumns,
   volumeFacts,

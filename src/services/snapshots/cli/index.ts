@@ -7,6 +7,7 @@ import { volumeFacts } from './volumes.js';
 export const cli: CliExtension = {
   commands: [{ section: 'Undo', commands: snapshotCommands }],
   eventTypes: ['snapshot'],
+  changeableOptions: ['snapshots'],
   readStatus,
   volumeFacts,
   dashboard,
