@@ -438,7 +438,7 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
     converger,
     work,
   });
-  const connected: ConnectedDeps = { ...deps, converger, work, spaces, waiting };
+  const connected = withParts(deps, { converger, work, spaces, waiting });
   return {
     service: new LocalVolumeService(connected),
     trashService: new TrashService(connected),
@@ -448,5 +448,58 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
     work,
     releaseFromUnavailableHost: (ctx, volume) =>
       work.locks.run(ctx, volume.name, () => releaseFromUnavailableNode(ctx, connected, volume)),
+  };
+}
+
+function withParts(deps: VolumeDeps, parts: Omit<ConnectedDeps, keyof VolumeDeps>): ConnectedDeps {
+  return {
+    converger: parts.converger,
+    work: parts.work,
+    spaces: parts.spaces,
+    waiting: parts.waiting,
+    accessMode: deps.accessMode,
+    defaults: deps.defaults,
+    drainTimeoutMs: deps.drainTimeoutMs,
+    failoverAfterMs: deps.failoverAfterMs,
+    maxVolumes: deps.maxVolumes,
+    mountTimeoutMs: deps.mountTimeoutMs,
+    placementDefaults: deps.placementDefaults,
+    targetAddress: deps.targetAddress,
+    targetPorts: deps.targetPorts,
+    trashKeepMs: deps.trashKeepMs,
+    vsmIdleMs: deps.vsmIdleMs,
+    node: deps.node,
+    paths: deps.paths,
+    records: deps.records,
+    liveness: deps.liveness,
+    inventory: deps.inventory,
+    link: deps.link,
+    repairs: deps.repairs,
+    duplicate: deps.duplicate,
+    isBeingTakenDown: deps.isBeingTakenDown,
+    isCutOff: deps.isCutOff,
+    extensions: deps.extensions,
+    engine: deps.engine,
+    isImportingImage: deps.isImportingImage,
+    pools: deps.pools,
+    protection: deps.protection,
+    hiddenFiles: deps.hiddenFiles,
+    targets: deps.targets,
+    access: deps.access,
+    sensors: deps.sensors,
+    fileSystems: deps.fileSystems,
+    grower: deps.grower,
+    hostPathOf: deps.hostPathOf,
+    isDeviceInUse: deps.isDeviceInUse,
+    counts: deps.counts,
+    pauses: deps.pauses,
+    stopping: deps.stopping,
+    trash: deps.trash,
+    balloons: deps.balloons,
+    snapshotSpace: deps.snapshotSpace,
+    use: deps.use,
+    hidden: deps.hidden,
+    scheduler: deps.scheduler,
+    background: deps.background,
   };
 }

@@ -92,9 +92,9 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   /** True while the cluster is being taken down on this host: then the plugin must not repair anything. */
   readonly isBeingTakenDown: () => boolean;
   /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
-  readonly isCutOff?: () => boolean;
+  readonly isCutOff: () => boolean;
   /** True while Docker imports the image of the plugin's containers. */
-  readonly isImportingImage?: () => boolean;
+  readonly isImportingImage: () => boolean;
   /** For work that continues after its call was answered. */
   readonly background: Ctx;
 }

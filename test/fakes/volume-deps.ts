@@ -47,6 +47,8 @@ export function volumeDeps(
     node: 'node-a',
     duplicate: { host: null },
     isBeingTakenDown: () => false,
+    isCutOff: () => false,
+    isImportingImage: () => false,
     pools: createPools(plane.pools),
     protection: plane.protection,
     hiddenFiles: {

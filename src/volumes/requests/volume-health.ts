@@ -75,8 +75,7 @@ function absenceOf(deps: ConnectedDeps, volume: VolumeRecord, { nameOf }: KnownH
   const { liveness, node, records } = deps;
   const host = storingNode(volume) ?? node;
   if (host === node) return null;
-  if (liveness.unavailableMs(host) === null || deps.isCutOff?.() === true)
-    return { state: 'unknown', problems: [] };
+  if (liveness.unavailableMs(host) === null || deps.isCutOff()) return { state: 'unknown', problems: [] };
   if (liveness.isStopped(host))
     return {
       state: 'unavailable',
@@ -124,7 +123,7 @@ export function ownProblemOf(deps: ConnectedDeps, { id, name }: VolumeRecord): s
  * Whether another host wants a volume of this one, whose target cannot start during the import of its image.
  */
 function waitsForImage({ isImportingImage, node, records }: ConnectedDeps, volumeId: string): boolean {
-  if (isImportingImage?.() !== true || records.readableTarget(volumeId)?.node !== node) return false;
+  if (!isImportingImage() || records.readableTarget(volumeId)?.node !== node) return false;
   const attachment = attempt(() => records.attachment(volumeId));
   return attachment ? attachment.node !== node && attachment.admitted !== true : false;
 }
