@@ -344,8 +344,9 @@ class Import {
   /** Copies what was written since the comparison. */
   async #catchUp(ctx: Ctx, source: Source): Promise<void> {
     const from = keptDirectoryOf(source);
-    if ((await this.#findDifference(ctx, source, from, 'times')) !== null)
-      await this.#compareAndRecopy(ctx, source, from);
+    if ((await this.#findDifference(ctx, source, from, 'times')) === null) return;
+    await this.#operation.saveCheckpoint(ctx, { isCompared: false });
+    await this.#compareAndRecopy(ctx, source, from);
   }
 
   async #replaceLocal(ctx: Ctx, source: Source): Promise<void> {

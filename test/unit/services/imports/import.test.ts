@@ -385,6 +385,19 @@ it.each<[string, (host: ImportHost) => unknown]>([
   expect(remark).toContain('the original of shop_db was removed');
 });
 
+it('does not trust a copy that lacks changes since its comparison, if the original is removed', async () => {
+  const host = await start();
+  let comparisons = 0;
+  host.afterJob = (job) => {
+    if (job !== 'compare') return undefined;
+    if (++comparisons === 2) host.engine.directories.set(directoryOf('shop_db'), 'written since');
+    return comparisons === 3 ? removeOriginal(host) : undefined;
+  };
+  const { id, remark } = await end(host, importShop(host));
+  expect(remark).toContain(`so it is now the volume shop_db-unverified-${id}`);
+  expect(host.engine.usersOf('shop_db')).toEqual([]);
+});
+
 it('does not copy what a slow prune has left of the original', async () => {
   const host = await start();
   const { engine } = host;
