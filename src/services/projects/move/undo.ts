@@ -106,8 +106,11 @@ export async function runHere(
   { containers }: RunningOperation<unknown>,
 ): Promise<string[]> {
   const stopped: SavedContainer[] = [];
-  for (const one of bundle.containers)
-    if (!isRunning(await deps.engine.inspect(ctx, 'containers', one.id))) stopped.push(one);
+  for (const one of bundle.containers) {
+    const now = await deps.engine.inspect(ctx, 'containers', one.name);
+    // One with another ID is a user's, or an earlier attempt has created it and it is still suspended.
+    if (now === null || (now.Id === one.id && !isRunning(now))) stopped.push(one);
+  }
   // An earlier move, whose record is lost, may have suspended them.
   await containers.suspend(ctx, stopped, { withoutRestart: stopped });
   await untilMountable(ctx, deps, mountedVolumesOf(bundle));

@@ -573,6 +573,15 @@ describe('a plugin that is killed', () => {
     },
   );
 
+  it('on the way back starts the containers that it has created after a prune', async () => {
+    cluster.inPass = (pass) => {
+      if (pass === 'last') pruneOldHost();
+    };
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await killAt('before container start');
+    await expectOnlyOn('one');
+  });
+
   it.each(['succeeded', 'canceled'])(
     'keeps an update and files that the new host has got meanwhile, in a move that has %s',
     async (state) => {
