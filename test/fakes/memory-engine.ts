@@ -332,6 +332,9 @@ export class MemoryEngine extends DockerClient {
   #inspection(container: FakeContainer): Container {
     const { id, name, imageId, spec, networks, isRunning } = container;
     const { HostConfig, NetworkingConfig, ...Config } = spec;
+    const endpoints = Array.from(networks, ([network, endpoint]) => {
+      return [network, { NetworkID: container.networkIds?.get(network), ...asObject(endpoint) }] as const;
+    });
     return containerShape.parse({
       Id: id,
       Name: `/${name}`,
@@ -345,7 +348,7 @@ export class MemoryEngine extends DockerClient {
       Config,
       HostConfig,
       Mounts: this.mountsOf(container),
-      NetworkSettings: { Networks: Object.fromEntries(networks) },
+      NetworkSettings: { Networks: Object.fromEntries(endpoints) },
       ...this.troubles.get(name),
     });
   }

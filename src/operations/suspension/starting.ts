@@ -39,8 +39,11 @@ export async function reconnect(
 ): Promise<void> {
   for (const network of networks) {
     const now = await engine.inspect(ctx, 'networks', network.name);
-    if (now === null || now.Id === network.id || isRunning(await engine.inspect(ctx, 'containers', id)))
-      continue;
+    const inspected = await engine.inspect(ctx, 'containers', id);
+    if (now === null || isRunning(inspected)) continue;
+    // The saved ID is already the new one if the operation has created the network again itself.
+    const ids = [network.id, inspected?.NetworkSettings.Networks[network.name]?.NetworkID ?? ''];
+    if (ids.every((one) => one === '' || one === now.Id)) continue;
     await engine.connect(ctx, network.name, id, endpointsOf(spec)[network.name] ?? {});
   }
 }

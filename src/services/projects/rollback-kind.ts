@@ -257,11 +257,17 @@ async function restoreContainers(
   rollback: RollbackStates,
   operation: Running,
 ): Promise<void> {
+  const { kept, target } = rollback;
   await restoreVolumeNames(ctx, deps, rollback);
+  // Otherwise the result would say that a user has removed the containers that this step removes.
+  const returning = kept.containers.filter(
+    ({ name, wasRunning }) => wasRunning && target.containers.some((one) => one.name === name),
+  );
+  await operation.containers.replace(ctx, returning);
   const replace = () => replaceContainers(ctx, deps, rollback);
   // Retries once, because a prune can remove what the first attempt has just created.
   const successors = await replace().catch(replace);
-  await operation.containers.replace(ctx, successors, rollback.target.networks);
+  await operation.containers.replace(ctx, successors, target.networks);
 }
 
 /** The copy can take hours, and the later steps know only the containers from before it. */

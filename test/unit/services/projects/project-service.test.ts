@@ -161,6 +161,31 @@ describe('a rollback', () => {
     expect(shop.contents.get('cache')).toBe('cached');
   });
 
+  it('does not report the containers that it replaces as removed by a user', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    shop.host.duringPoint = async (point) => {
+      if (point !== 'after a network was recreated') return;
+      vi.setSystemTime(Date.now() + 11_000);
+      onTestFinished(() => void vi.useRealTimers());
+      const [{ id } = { id: '' }] = await shop.process.operations.running(ctx);
+      await shop.process.suspensions.use(id, (suspension) => suspension.checkRemovals(ctx));
+    };
+    const { operation } = await succeeded(beginRollback('good'));
+    expect((await shop.process.operations.get(ctx, operation)).remark).toBe('');
+  });
+
+  it('starts the containers that did not change after a prune of their networks', async () => {
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    shop.host.duringPoint = (point) => {
+      if (point === 'after project rollback: stopping the containers') shop.engine.pruneNetworks();
+      return Promise.resolve();
+    };
+    await succeeded(beginRollback('good', first));
+    expect(stateOf()).toEqual(before);
+  });
+
   it('keeps containers that did not change, and stops and starts in the order of the dependencies', async () => {
     await succeeded(beginSnapshot('good'));
     shop.pull('web:latest', 'new');
