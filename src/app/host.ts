@@ -28,6 +28,7 @@ import type { StartingService } from '../volumes/requests/starting-service.js';
 import { createRepairLog, type RepairLog } from '../volumes/upkeep/repair-log.js';
 import { stopWritesBelowState } from './hidden-state.js';
 import type { ServicePlugin } from '../services/service.js';
+import { removeAllPins } from '../operations/suspension/pins.js';
 
 /** What stays the same for all attempts to start. */
 export interface PluginProcess {
@@ -85,6 +86,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const transition = applyTransition(ctx, {
     paths,
     roles,
+    removePins: (caller) => removeAllPins(caller, { engine, paths }),
     keepCluster: (cluster) => saveCluster(paths, cluster),
     disable: async (caller) => engine.disablePlugin(caller, await readPluginId()),
   });

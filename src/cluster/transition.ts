@@ -68,6 +68,7 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
 export interface TransitionParts {
   readonly paths: HostPaths;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
+  readonly removePins: (ctx: Ctx) => Promise<void>;
   /** Stores the ID of the cluster to which this host belongs from now on. */
   readonly keepCluster: (cluster: string) => Promise<void>;
   readonly disable: (ctx: Ctx) => Promise<void>;
@@ -130,9 +131,10 @@ const GRACE_SECONDS = 10;
 async function carryOutTeardown(
   ctx: Ctx,
   { id, purge, cluster }: Extract<Transition, { kind: 'teardown' }>,
-  { paths, roles, disable }: TransitionParts,
+  { paths, roles, removePins, disable }: TransitionParts,
 ): Promise<never> {
   for (const name of await roles.list()) await roles.remove(ctx, name, GRACE_SECONDS);
+  await removePins(ctx);
   await failPoint('after teardown engine');
   if (purge) await removeState(paths);
   else await writeFileAtomic(paths.view(paths.finishedTeardown), JSON.stringify({ id }));

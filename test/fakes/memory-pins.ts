@@ -17,5 +17,6 @@ export function createMemoryPins(engine: MemoryEngine): Pins {
       engine.pins.delete(operation);
       return Promise.resolve();
     },
+    operations: () => Promise.resolve([...engine.pins.keys()]),
   };
 }

@@ -35,6 +35,8 @@ export interface Pins {
   /** Lets Docker remove these volumes. */
   removeOfVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void>;
   removeAll(ctx: Ctx, operation: string): Promise<void>;
+  /** Returns the IDs of the operations that have pins. */
+  operations(): Promise<string[]>;
 }
 
 /** Returns what it takes to create these containers again, besides networks. */
@@ -48,9 +50,13 @@ export function objectsOf(containers: readonly SavedContainer[]): DockerObjects 
 const PROGRAM = '/usr/bin/openebs-mounter';
 const PARALLEL_PINS = 4;
 
-export interface ContainerPinsDeps {
-  readonly engine: Pick<Engine, 'inspect' | 'startPin' | 'removeContainer'>;
+interface RemovalDeps {
+  readonly engine: Pick<Engine, 'removeContainer'>;
   readonly paths: Pick<HostPaths, 'view' | 'pins'>;
+}
+
+export interface ContainerPinsDeps extends RemovalDeps {
+  readonly engine: Pick<Engine, 'inspect' | 'list' | 'startPin' | 'removeContainer'>;
   /** ID of the cluster. */
   readonly cluster: string;
 }
@@ -75,20 +81,26 @@ export class ContainerPins implements Pins {
   }
 
   async removeOfVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void> {
-    for (const volume of volumes) await this.#remove(ctx, nameOf(operation, { volume }));
+    for (const volume of volumes) await removePin(ctx, this.#deps, nameOf(operation, { volume }));
   }
 
   async removeAll(ctx: Ctx, operation: string): Promise<void> {
-    const { paths } = this.#deps;
-    const names = (await unlessMissing(readdir(paths.view(paths.pins)))) ?? [];
-    const own = names.filter((name) => name.startsWith(prefixOf(operation)));
-    await forEachConcurrently(own, PARALLEL_PINS, (name) => this.#remove(ctx, name));
+    const own = (await listPins(this.#deps)).filter((name) => operationOf(name) === operation);
+    await forEachConcurrently(own, PARALLEL_PINS, (name) => removePin(ctx, this.#deps, name));
+  }
+
+  async operations(): Promise<string[]> {
+    return [...new Set((await listPins(this.#deps)).flatMap((name) => operationOf(name) ?? []))];
   }
 
   /** A prune spares the volumes of other drivers, and local ones with options, such as mounts of NFS. */
   async #isPrunable(ctx: Ctx, pinned: Pinned): Promise<boolean> {
     const { engine } = this.#deps;
     if ('image' in pinned) return (await engine.inspect(ctx, 'images', pinned.image)) !== null;
+    // Inspects only local volumes. After an inspection, `registerVolume` can no longer label one of the plugin.
+    const locals = await engine.list(ctx, 'volumes', { driver: ['local'] });
+    if (!locals.some(({ Name }) => Name === pinned.volume)) return false;
+    // Unlike the list, this waits for a removal in progress. The pin would create the volume again, empty.
     const volume = await engine.inspect(ctx, 'volumes', pinned.volume);
     return volume?.Driver === 'local' && Object.keys(volume.Options).length === 0;
   }
@@ -108,21 +120,30 @@ export class ContainerPins implements Pins {
       pinned,
     });
   }
-
-  async #remove(ctx: Ctx, name: string): Promise<void> {
-    const { engine, paths } = this.#deps;
-    const directory = paths.view(childOf(paths.pins, name));
-    if (!(await exists(directory))) return;
-    await engine.removeContainer(ctx, name, 0);
-    await rm(directory, { recursive: true, force: true });
-  }
 }
 
-function prefixOf(operation: string): string {
-  return `openebs-pin-${operation}-`;
+/** For a host whose plugin ends for good. The pins would otherwise run for ever. */
+export async function removeAllPins(ctx: Ctx, deps: RemovalDeps): Promise<void> {
+  await forEachConcurrently(await listPins(deps), PARALLEL_PINS, (name) => removePin(ctx, deps, name));
+}
+
+async function listPins({ paths }: RemovalDeps): Promise<string[]> {
+  return (await unlessMissing(readdir(paths.view(paths.pins)))) ?? [];
+}
+
+async function removePin(ctx: Ctx, { engine, paths }: RemovalDeps, name: string): Promise<void> {
+  const directory = paths.view(childOf(paths.pins, name));
+  if (!(await exists(directory))) return;
+  await engine.removeContainer(ctx, name, 0);
+  await rm(directory, { recursive: true, force: true });
 }
 
 /** The name of a volume can be too long for that of a directory. */
 function nameOf(operation: string, pinned: Pinned): string {
-  return prefixOf(operation) + createHash('sha256').update(JSON.stringify(pinned)).digest('hex').slice(0, 8);
+  const hash = createHash('sha256').update(JSON.stringify(pinned)).digest('hex');
+  return `openebs-pin-${operation}-${hash.slice(0, 8)}`;
+}
+
+function operationOf(name: string): string | undefined {
+  return /^openebs-pin-(.+)-[0-9a-f]{8}$/.exec(name)?.[1];
 }

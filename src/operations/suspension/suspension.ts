@@ -24,7 +24,7 @@ import {
   type SavedNetwork,
   withNewIds,
 } from '../../docker/saved-container.js';
-import { AppError } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { sleep } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
@@ -409,7 +409,7 @@ export class Suspension {
     const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
     if (isPruned && failedStarts < MAX_PRUNED_STARTS) return;
     // A volume, another container or the engine itself may be available a moment later.
-    const mayPass = startFailureOf(err.message) !== null || err.code === 'unavailable';
+    const mayPass = startFailureOf(err.message) !== null || isTemporary(err);
     if (!mayPass || failedStarts >= MAX_FAILED_STARTS) {
       const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
       return this.#giveUp(ctx, container, `${text}. ${remedy}`);

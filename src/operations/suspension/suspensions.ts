@@ -19,7 +19,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import { type SuspendedContainer, SuspensionFiles } from './files.js';
+import { EMPTY_RECORD, type SuspendedContainer, SuspensionFiles } from './files.js';
 import type { Pins } from './pins.js';
 import { type Resumption, type SuspendOptions, Suspension, type SuspensionDeps } from './suspension.js';
 
@@ -204,7 +204,7 @@ export class Suspensions {
   }
 
   async #load(): Promise<void> {
-    const { files } = this.#parts;
+    const { files, pins } = this.#parts;
     const complain = (err: unknown) => {
       this.#life.log.error(
         { err },
@@ -212,8 +212,12 @@ export class Suspensions {
       );
       return null;
     };
-    for (const operation of (await files.list().catch(complain)) ?? []) {
-      const record = await files.read(operation).catch(complain);
+    const listed = await files.list().catch(complain);
+    if (listed === null) return;
+    // A user may have deleted a file while the plugin was down. Its pins must still be removed.
+    const pinning = (await pins.operations().catch(complain)) ?? [];
+    for (const operation of new Set([...listed, ...pinning])) {
+      const record = listed.includes(operation) ? await files.read(operation).catch(complain) : EMPTY_RECORD;
       if (record === null) continue;
       this.#suspensions.set(operation, new Suspension(this.#parts, operation, record));
       this.#queue.addAfter(operation, this.#checkMs);

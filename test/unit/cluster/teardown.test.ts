@@ -393,9 +393,17 @@ async function finish(paths: HostPaths, node: string, names: string[]): Promise<
   };
   const mortal: Ctx = { ...ctx, signal: ends.signal };
   const keepCluster = () => Promise.reject(new Error('a teardown does not change the cluster'));
-  const end = applyTransition(mortal, { paths, roles: rolesOf(node, names), keepCluster, disable });
+  const pins = ['pin'];
+  const removePins = () => Promise.resolve(void pins.pop());
+  const end = applyTransition(mortal, {
+    paths,
+    roles: rolesOf(node, names),
+    removePins,
+    keepCluster,
+    disable,
+  });
   await expect(end).rejects.toThrow('SIGTERM');
-  expect(names).toEqual([]);
+  expect([...names, ...pins]).toEqual([]);
 }
 
 it.each([[true], [false]])(

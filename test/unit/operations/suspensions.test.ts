@@ -189,6 +189,17 @@ describe('after a prune', () => {
     expect(engine.containers.get('db')).toMatchObject({ id, isRunning: true });
   });
 
+  it('creates them although the records have no leader for a while', async () => {
+    const create = vi.spyOn(engine, 'create');
+    await whileSuspended(() => {
+      engine.pruneAll();
+      create.mockRejectedValue(new AppError('no_leader', 'etcd has no leader'));
+    });
+    create.mockRestore();
+    await expectNothingLeft();
+    expect(running()).toEqual(BOTH);
+  });
+
   it('keeps the image of the container, and leaves its tag to a newer one', async () => {
     await whileSuspended(() => {
       engine.pruneAll();
@@ -313,6 +324,15 @@ it('starts nothing after a failure with a danger, and neither does the next oper
   });
   await whileSuspended(fail);
   expect(running()).toEqual([]);
+  await expectNothingLeft();
+});
+
+it('removes the pins of a file that a user has deleted while the plugin was down', async () => {
+  const { id } = await whileSuspended(() => undefined, 'the data is older');
+  plugin.die();
+  rmSync(join(host.directory, DIRECTORY, `${id}.json`));
+  expect(engine.pins.size).toBe(1);
+  plugin = await host.start();
   await expectNothingLeft();
 });
 
