@@ -63,7 +63,7 @@ export function consulEntry(service: RegisteredService, container: CheckedContai
       Port: port,
       Address: address,
       Meta: meta,
-      ...(check ? { ConsulCheck: check } : {}),
+      ...(check ? { Check: check } : {}),
     },
   ];
 }
