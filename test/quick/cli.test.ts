@@ -135,8 +135,8 @@ describe('cluster status', () => {
     const status = await runOk('cluster status');
     expect(status).toMatch(/^etcd +healthy, runs on this host$/m);
     expect(status).toMatch(/^hosts +1 alive: cli \(this host\)$/m);
-    // On a busy machine, the VSM of the unused volume has fallen asleep by now.
-    expect(status).toMatch(/^volumes +2: 2 ready; 1 attached(; 1 VSM asleep .*)?$/m);
+    // On a busy machine, VSMs have fallen asleep by now.
+    expect(status).toMatch(/^volumes +2: 2 ready; 1 attached(; (1 VSM|2 VSMs) asleep .*)?$/m);
     expect(status).toMatch(/^registrator +ready: 3 policies, \d+ keys/m);
     expect(status).toMatch(/^All is well\./);
   });
