@@ -38,6 +38,13 @@ const MAKE_TIMEOUT_MS = 120_000;
 const POLL_MS = 60_000;
 const FIRST_MS = 30_000;
 
+/** Returns how often to check for a due backup, and how old the newest one must be then. */
+export function timingOf(everyMs: number): { readonly pollMs: number; readonly dueAgeMs: number } {
+  const pollMs = Math.min(POLL_MS, everyMs);
+  // A backup is made just after a poll, so one interval later it is not quite that old.
+  return { pollMs, dueAgeMs: everyMs - pollMs / 2 };
+}
+
 /** Creates, lists and prunes the backups of shared state on this host. */
 export class StateBackups {
   readonly #deps: StateBackupsDeps;
@@ -65,9 +72,7 @@ export class StateBackups {
   async run(ctx: Ctx): Promise<void> {
     const { everyMs } = this.#deps;
     if (everyMs === 0) return;
-    const pollMs = Math.min(POLL_MS, everyMs);
-    // A backup is made just after a poll, so one interval later it is not quite that old.
-    const dueAgeMs = everyMs - pollMs / 2;
+    const { pollMs, dueAgeMs } = timingOf(everyMs);
     await sleep(FIRST_MS, ctx.signal);
     await runRecurring(ctx, {
       what: 'create a state backup',
