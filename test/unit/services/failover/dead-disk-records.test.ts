@@ -54,7 +54,7 @@ async function openHost() {
     bundles: new ReceivedBundles(join(directory, 'standby')),
     link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: () => 0 }),
-    operations: stub<ProtectionDeps['operations']>({ list: () => Promise.resolve([]) }),
+    operations: stub<ProtectionDeps['operations']>({ running: () => Promise.resolve([]) }),
     records: stub<ProtectionDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [],
