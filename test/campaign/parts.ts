@@ -311,7 +311,7 @@ export const parts: readonly Part[] = [
       'docs/install.md',
       'docs/verify.md',
     ],
-    steps: [{ ...folder('hosts'), previous: 'feb00f28' }],
+    steps: [{ ...folder('hosts'), previous: 'ffe21a47' }],
   },
   {
     name: 'install',
