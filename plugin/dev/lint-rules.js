@@ -208,6 +208,22 @@ const noCycles = {
   },
 };
 
+/** Prettier's `printWidth`. Prettier does not wrap comments. */
+const WIDTH = 110;
+
+const wrappedComments = {
+  create: (context) => ({
+    Program() {
+      const { lines } = context.sourceCode;
+      for (const comment of context.sourceCode.getAllComments()) {
+        const own = lines.slice(comment.loc.start.line - 1, comment.loc.end.line);
+        if (own.some((line) => line.length > WIDTH) && !comment.value.includes('oxlint-disable'))
+          context.report({ node: comment, message: `wrap this comment at ${WIDTH} columns` });
+      }
+    },
+  }),
+};
+
 /**
  * Returns a rule that reports each node that matches one of the selectors, with the message of that selector.
  */

@@ -97,7 +97,8 @@ export class ContainerPins implements Pins {
   async #isPrunable(ctx: Ctx, pinned: Pinned): Promise<boolean> {
     const { engine } = this.#deps;
     if ('image' in pinned) return (await engine.inspect(ctx, 'images', pinned.image)) !== null;
-    // Inspects only local volumes. After an inspection, `registerVolume` can no longer label one of the plugin.
+    // Inspects only local volumes. After an inspection, `registerVolume` can no longer label one of the
+    // plugin.
     const locals = await engine.list(ctx, 'volumes', { driver: ['local'] });
     if (!locals.some(({ Name }) => Name === pinned.volume)) return false;
     // Unlike the list, this waits for a removal in progress. The pin would create the volume again, empty.
