@@ -37,8 +37,10 @@ export async function savedContainersOf(
 export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEviction): Promise<void> {
   const { name, to } = eviction;
   const { cache, engine, events, failovers, node, state } = deps;
-  if (!(await isEvicted(ctx, deps, name))) return;
+  // In this order: if the project returns in between, its new record must not count as a reason to remove the
+  // containers, which it then needs.
   const record = await failovers.fetch(ctx, name);
+  if (!(await isEvicted(ctx, deps, name))) return;
   const containers = await evictedContainers(ctx, deps, eviction);
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
   if (record && successorOf(record) === node) return;

@@ -12,7 +12,7 @@ import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { MAX_ATTEMPTS } from '../../../../src/services/failover/takeover/activation.js';
 import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
 import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
-import { rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
+import { evictionsOf, rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
 import { MAX_CONCURRENT_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
@@ -27,6 +27,7 @@ import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
+import { giveUp } from '../../../../src/services/failover/takeover/old-host.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
 
 const VERSION = '0123456789abcdef';
@@ -446,6 +447,26 @@ describe('a host whose disk fails', () => {
     await one.start();
     two.diskFailingMs = LONG_ENOUGH_MS;
     await untilRunsOn(one);
+  });
+
+  it('gives it back to a host that keeps its containers, although it is just giving them up', async () => {
+    await protect('web');
+    const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
+    await one.fail();
+    await eventually(() => {
+      expect(starts).toHaveBeenCalled();
+    });
+    // Without this setting, the host does nothing by itself that could take the mocked call.
+    await one.start({ sharesEngine: false });
+    await quiet();
+    const [eviction] = evictionsOf(one.deps);
+    vi.spyOn(one.deps.failovers, 'fetch').mockImplementationOnce(async () => {
+      two.diskFailingMs = LONG_ENOUGH_MS;
+      await untilTakeover({ from: 'two' });
+      return record();
+    });
+    await giveUp(ctx, one.deps, eviction!);
+    expect([...one.engine.containers.keys()]).toEqual(['web']);
   });
 
   it('takes no project', async () => {
