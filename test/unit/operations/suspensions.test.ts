@@ -232,7 +232,8 @@ describe('after a prune', () => {
       });
       rmSync(join(host.directory, DIRECTORY, `${id}.json`));
       await expectNothingLeft();
-      expect(problem()).toBeUndefined();
+      // The pins are removed a moment before the problem ends.
+      await expect.poll(problem).toBeUndefined();
     },
   );
 });
