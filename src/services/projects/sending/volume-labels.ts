@@ -1,12 +1,16 @@
 /** Gives the engine of the new host the labels of a project's volumes, by which Compose knows them. */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
+import type { Volume } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { SendingDeps } from './deps.js';
 import type { Bundle } from './bundle.js';
+
+/** Another client of the engine, such as the registrator, can inspect the volume and so use up a denial. */
+const RELABEL_ATTEMPTS = 3;
 
 /** A volume, and the request that has created it. */
 interface LabeledVolume {
@@ -39,7 +43,7 @@ export async function introduceVolumes(
     const found = await engine.inspect(ctx, 'volumes', name);
     if (found?.Status.id !== id)
       throw new AppError('conflict', `it has another volume with the name ${name}: remove that one`);
-    if (Object.entries(labelsOf(spec)).every(([key, value]) => labelsOf(found)[key] === value)) continue;
+    if (hasLabelsOf(spec, found)) continue;
     const relabeling = isHere
       ? relabelVolume(ctx, deps, { name, spec })
       : deps.link.request(ctx, node, relabelRoute, { name, spec });
@@ -60,6 +64,13 @@ export async function relabelVolume(
   deps: SendingDeps,
   { name, spec }: LabeledVolume,
 ): Promise<void> {
-  if ((await deps.engine.volumeUsers(ctx, name, 'all')).length > 0) return;
-  await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
+  for (let attempt = 0; attempt < RELABEL_ATTEMPTS; attempt += 1) {
+    if ((await deps.engine.volumeUsers(ctx, name, 'all')).length > 0) return;
+    await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
+    if (hasLabelsOf(spec, await deps.engine.inspect(ctx, 'volumes', name))) return;
+  }
+}
+
+function hasLabelsOf(spec: JsonObject, volume: Volume | null): boolean {
+  return Object.entries(labelsOf(spec)).every(([key, value]) => labelsOf(volume)[key] === value);
 }
