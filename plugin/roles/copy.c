@@ -23,6 +23,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 #include "copy.h"
+#include "draft.h"
 #include "windows.h"
 
 enum { THREADS = 4 };
@@ -249,6 +250,10 @@ static int fill(struct copy *copy)
     if (fstat(request->source, &source) < 0)
         return -1;
     copy->size = source.st_size;
+    if (strcmp(request->mode, "draft") == 0)
+        return make_draft(request->source, copy->file, copy->size, request->reports) < 0 ? -1 : 1;
+    if (strcmp(request->mode, "complete") == 0)
+        return complete_draft(request->source, copy->file, copy->size) < 0 ? -1 : 1;
     const off_t size = source.st_size > request->least_bytes ? source.st_size : request->least_bytes;
     copy_nocow(request->source, copy->file);
     const int is_shared = share_blocks(copy);
@@ -279,7 +284,8 @@ int duplicate_file(const struct duplication *request)
 {
     struct copy copy = {.request = request, .write_lock = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
     signal(SIGPIPE, SIG_IGN);
-    copy.file = openat(request->directory, "disk.img", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    const int creation = strcmp(request->mode, "complete") == 0 ? O_NOFOLLOW : O_CREAT | O_EXCL;
+    copy.file = openat(request->directory, "disk.img", O_WRONLY | creation | O_CLOEXEC, 0600);
     if (copy.file >= 0 && fill_and_sync(&copy) == 0)
         return 0;
     const int reason = errno;

@@ -16,7 +16,10 @@ int can_share_blocks(int file);
 
 /* What `duplicate_file` is to do. */
 struct duplication {
-    /* share: share the blocks if the pool can, else copy. copy: make a sparse copy. thick: copy, and allocate the holes too. */
+    /*
+     * share: share the blocks if the pool can, else copy. copy: make a sparse copy. thick: copy, and allocate the holes too.
+     * draft, and then complete with the same directory: the two passes of draft.h.
+     */
     const char *mode;
     /* The new file has at least this size. */
     off_t least_bytes;
@@ -35,7 +38,7 @@ struct duplication {
     int reports;
 };
 
-/* Makes a file with the content of another one, which nobody may change meanwhile. Returns -1 if it has reported a failure. */
+/* Makes a file with the content of another one, which nobody may change meanwhile, except for a draft. Returns -1 if it has reported a failure. */
 int duplicate_file(const struct duplication *request);
 
 /* Deletes what it can of the contents of a directory, and closes it. Follows no link, and descends at most `depth` levels. */

@@ -92,6 +92,39 @@ it('a copy has each byte of its source, also one that is only in the cache, and 
   run('cmp', host.fileOf(replica), fileOf(replica, 'a'));
 });
 
+it('a snapshot with a draft has each change that was made during and after its first pass', async () => {
+  const replica = await create('xfs', { sizeBytes: 48 * MIB });
+  const file = host.fileOf(replica);
+  const blocks = Array.from({ length: 5000 }, (_, index) => index * 8192);
+  for (const position of blocks) writeAt(replica, Buffer.from('old'), position);
+  run('sync', file);
+  const scatter = (text: string) => {
+    for (const position of blocks.filter(() => Math.random() < 0.05))
+      writeAt(replica, Buffer.from(text), position + (Math.random() < 0.5 ? 0 : 4096));
+  };
+  const writer = setInterval(scatter, 20, 'during');
+  await snapshotsOf(replica)
+    .prepareCapture?.(ctx, replica, 'a')
+    .finally(() => {
+      clearInterval(writer);
+    });
+  const drafts = unfinishedIn('xfs');
+  expect(drafts).toHaveLength(1);
+  const { ino } = fs.statSync(join(host.directoryOf('xfs'), drafts[0]!, 'disk.img'));
+  run('fallocate', '--punch-hole', '--offset=1M', '--length=1M', file);
+  run('fallocate', '--zero-range', '--offset=4M', '--length=1M', file);
+  run('fallocate', '--offset=44M', '--length=1M', file);
+  scatter('after');
+  for (const position of [44 * MIB + 5, 50 * MIB - 4]) writeAt(replica, Buffer.from('last'), position);
+  await take({ ...replica, sizeBytes: 50 * MIB }, 'a');
+  run('cmp', file, fileOf(replica, 'a'));
+  expect(fs.statSync(fileOf(replica, 'a')).ino).toBe(ino);
+
+  await snapshotsOf(replica).prepareCapture?.(ctx, replica, 'b');
+  await snapshotsOf(replica).discard(replica, 'b');
+  await waitFor('the draft is gone', () => Promise.resolve(unfinishedIn('xfs').length === 0));
+});
+
 it('a copy reads the disk, and not an older page in the cache', async () => {
   const replica = await create('ext4');
   writeAt(replica, Buffer.from('old'), 0);

@@ -66,6 +66,7 @@ const sourcesOf = {
     'grow.c',
     'sharing.c',
     'copy.c',
+    'draft.c',
     'freeze.c',
     'pool.c',
     'read.c',

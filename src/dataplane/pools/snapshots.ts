@@ -33,6 +33,12 @@ export interface Snapshots {
    */
   estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
   /**
+   * Does a part of the work of the next `capture` with this name while the replica still has writers.
+   * `estimate` counts on that. `discard` deletes the result too.
+   * @throws as `capture`
+   */
+  prepareCapture?(ctx: Ctx, replica: Replica, name: string): Promise<void>;
+  /**
    * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that
    * needs that. The capture stays invisible until `commit`, and replaces an earlier one of the same name. A
    * restart of the plugin discards it.

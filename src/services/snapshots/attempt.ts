@@ -220,7 +220,7 @@ class Attempt {
     const { kind, name } = this.#plan.label;
     part.isMounted = await link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
     part.pause = 'held';
-    const preparation = { ...part.key, name, isRoutine: kind === 'schedule' };
+    const preparation = { ...part.key, name, isRoutine: kind === 'schedule', isMounted: part.isMounted };
     part.cost = await link.request(this.#ctx, part.controller, prepareRoute, preparation);
     part.dataBytes =
       (await link.request(this.#ctx, part.pausedOn, measureDataRoute, part.key.volume)) ?? undefined;

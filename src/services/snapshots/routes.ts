@@ -27,6 +27,8 @@ export interface SnapshotKey {
 export interface Preparation extends AttemptKey, SnapshotKey {
   /** True for a scheduled snapshot, which must leave more free space in the pool. */
   readonly isRoutine: boolean;
+  /** False if no writer will wait for the capture. */
+  readonly isMounted: boolean;
 }
 
 /** Asks to make a capture a snapshot. */
@@ -150,7 +152,7 @@ export const deleteRoute: RequestRoute<Deletion, undefined> = {
 export const prepareRoute: RequestRoute<Preparation, SnapshotCost> = {
   name: 'snapshot-prepare',
   action: 'prepare a snapshot on',
-  input: attemptKey.extend({ name, isRoutine: z.boolean() }),
+  input: attemptKey.extend({ name, isRoutine: z.boolean(), isMounted: z.boolean().default(true) }),
   output: cost,
 };
 

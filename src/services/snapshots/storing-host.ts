@@ -136,7 +136,10 @@ class Captures {
     this.#deps = deps;
   }
 
-  async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
+  async prepare(
+    ctx: Ctx,
+    { attempt, isMounted, isRoutine, name, volume: key }: Preparation,
+  ): Promise<SnapshotCost> {
     const { pools, snapshotSpace, targets } = this.#deps;
     const volume = await requireVolume(ctx, this.#deps, key);
     // Discards earlier captures, but not private copies: a backup reads its copy for hours, while other
@@ -146,9 +149,14 @@ class Captures {
     await targets.startKeeper(ctx);
     const cost = await poolOf(pools, volume).snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
-    // A caller that has disconnected may already have started its next attempt.
-    if (ctx.signal.aborted) room.release();
-    ctx.signal.throwIfAborted();
+    try {
+      if (isMounted) await poolOf(pools, volume).snapshots.prepareCapture?.(ctx, replicaOf(volume), name);
+      // A caller that has disconnected may already have started its next attempt.
+      ctx.signal.throwIfAborted();
+    } catch (reason) {
+      room.release();
+      throw reason;
+    }
     const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
     const state = { ending: new AbortController(), idle: Promise.resolve(), doneBytes: 0 };
     this.#captures.set(idOf({ attempt, volume }), { attempt, volume, name, room, lease, ...state });

@@ -3,6 +3,7 @@
  * can do that, and is a sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite
  * one takes new space.
  */
+import { statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -22,10 +23,10 @@ import {
 } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
 import { clone } from './clone.js';
-import { type Copy, copyFile } from './keeper-jobs.js';
+import { type Copy, copyFile, type CopyRequest } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import { checkPool, onPool, requireDirectory } from './pool-directory.js';
+import { checkPool, onPool, requireDirectory, XFS_MAGIC } from './pool-directory.js';
 import {
   buildNextData,
   dropPendingRollbacks,
@@ -61,6 +62,10 @@ interface Capture extends Staged {
 const MIN_HOLD_MS = 20;
 /** Measured: 20 on a busy host, 100 on an idle one. */
 const SHARED_EXTENTS_PER_MS = 40;
+/** With a draft, writers wait only for a comparison of the extents. That is four to five times as fast. */
+const COMPARED_EXTENTS_PER_MS = 160;
+/** With fewer, a draft would save less time than it takes. */
+const MIN_EXTENTS_FOR_DRAFT = 4000;
 /** The speed to assume until a copy in the pool has been measured: 200 MB/s. */
 const COPIED_BYTES_PER_MS = 200_000;
 /** A smaller copy says little about the speed of its disk. */
@@ -72,6 +77,8 @@ export class FileSnapshots implements Snapshots {
   readonly #claims: Pick<Claims, 'count'>;
   /** By the directory that the snapshot will have. */
   readonly #captures = new StagedItems<Capture>();
+  /** The first passes of captures (plugin/roles/draft.h), by the same key. */
+  readonly #drafts = new StagedItems<Staged>();
   /** One change of the snapshots of a volume at a time. */
   readonly #locks = new KeyedMutex();
   /**
@@ -103,7 +110,8 @@ export class FileSnapshots implements Snapshots {
     const canShare = await this.sharesBlocks(pool);
     const { dataBytes, extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
     if (!canShare) return this.#costOfCopy(pool, dataBytes);
-    const holdMs = MIN_HOLD_MS + Math.round(extents / SHARED_EXTENTS_PER_MS);
+    const speed = (await this.#needsDraft(pool, extents)) ? COMPARED_EXTENTS_PER_MS : SHARED_EXTENTS_PER_MS;
+    const holdMs = MIN_HOLD_MS + Math.round(extents / speed);
     return { isInstant: !isThick, copyBytes: isThick ? dataBytes : 0, holdMs };
   }
 
@@ -119,20 +127,51 @@ export class FileSnapshots implements Snapshots {
     return { isInstant: false, copyBytes, holdMs: MIN_HOLD_MS + Math.round(copyBytes / speed) };
   }
 
+  async #needsDraft(pool: string, extents: number): Promise<boolean> {
+    const { paths } = this.#parts;
+    if (extents < MIN_EXTENTS_FOR_DRAFT || !(await this.sharesBlocks(pool))) return false;
+    return (await onPool(pool, () => statfs(paths.view(paths.pool(pool))))).type === XFS_MAGIC;
+  }
+
+  async prepareCapture(ctx: Ctx, replica: Replica, name: string): Promise<void> {
+    const { mounter, paths, staging } = this.#parts;
+    const { pool } = replica;
+    const source = paths.view(backingFile(paths, replica));
+    if (!(await this.sharesBlocks(pool))) return;
+    if (!(await this.#needsDraft(pool, (await mounter.measureFile(ctx, source)).extents))) return;
+    const fill = async (directory: string) => {
+      await (await copyFile(ctx, paths, { pool, source, directory, mode: 'draft' })).synced(ctx);
+      ctx.signal.throwIfAborted();
+      return {};
+    };
+    this.#drafts.put(directoryOf(paths, replica, name), await staging.build(replica, fill));
+  }
+
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     const { paths, staging } = this.#parts;
     const key = directoryOf(paths, replica, name);
-    await this.discard(replica, name);
+    await this.#captures.discard(key);
     await verify(paths, replica);
     await checkPool(paths, replica.pool);
+    const draft = this.#drafts.take(key)?.stagingDirectory;
     const fill = async (directory: string) => ({
-      copy: await this.#copyLiveData(ctx, replica, directory, progress),
+      copy: await this.#copyLiveData(
+        ctx,
+        replica,
+        { directory, mode: draft ? 'complete' : 'share' },
+        progress,
+      ),
     });
-    this.#captures.put(key, await staging.build(replica, fill));
+    this.#captures.put(key, await staging.build(replica, fill, draft));
     await failPoint('after snapshot capture');
   }
 
-  async #copyLiveData(ctx: Ctx, replica: Replica, directory: string, report: Progress): Promise<Copy> {
+  async #copyLiveData(
+    ctx: Ctx,
+    replica: Replica,
+    { directory, mode }: Pick<CopyRequest, 'directory' | 'mode'>,
+    report: Progress,
+  ): Promise<Copy> {
     const { paths } = this.#parts;
     const { pool } = replica;
     const source = paths.view(backingFile(paths, replica));
@@ -142,7 +181,7 @@ export class FileSnapshots implements Snapshots {
       copiedBytes = doneBytes;
       report(doneBytes, totalBytes);
     };
-    const copy = await copyFile(ctx, paths, { pool, source, directory, mode: 'share', progress });
+    const copy = await copyFile(ctx, paths, { pool, source, directory, mode, progress });
     if (copiedBytes >= MIN_MEASURED_BYTES)
       this.#speeds.set(pool, copiedBytes / (performance.now() - startedAt));
     return copy;
@@ -199,7 +238,8 @@ export class FileSnapshots implements Snapshots {
   }
 
   async discard(replica: ReplicaKey, name: string): Promise<void> {
-    await this.#captures.discard(directoryOf(this.#parts.paths, replica, name));
+    const key = directoryOf(this.#parts.paths, replica, name);
+    await Promise.all([this.#captures.discard(key), this.#drafts.discard(key)]);
   }
 
   async list(replica: ReplicaKey): Promise<Snapshot[]> {

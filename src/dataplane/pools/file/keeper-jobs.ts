@@ -23,8 +23,11 @@ export interface CopyRequest {
   readonly source: string;
   /** Gets the new file, with the name of a backing file. */
   readonly directory: string;
-  /** share: share the blocks if the pool can. copy: never share. thick: also allocate the holes. */
-  readonly mode: 'share' | 'copy' | 'thick';
+  /**
+   * share: share the blocks if the pool can. copy: never share. thick: also allocate the holes. draft, and
+   * then complete: share them in two passes, of which only the second needs a source that does not change.
+   */
+  readonly mode: 'share' | 'copy' | 'thick' | 'draft' | 'complete';
   /** The new file has at least this size. */
   readonly minBytes?: number;
   readonly progress?: Progress;

@@ -51,9 +51,13 @@ export class StagingArea {
     return { directory, [Symbol.asyncDispose]: () => this.erase(pool, directory) };
   }
 
-  /** Lets `fill` work in a new directory, and erases the directory if that fails. */
-  async build<T>(replica: ReplicaKey, fill: (directory: string) => Promise<T>): Promise<T & Staged> {
-    const stagingDirectory = await this.open(replica);
+  /** Lets `fill` work in a new directory, or in `begun`, and erases the directory if that fails. */
+  async build<T>(
+    replica: ReplicaKey,
+    fill: (directory: string) => Promise<T>,
+    begun?: StagingDirectory,
+  ): Promise<T & Staged> {
+    const stagingDirectory = begun ?? (await this.open(replica));
     try {
       return { ...(await fill(stagingDirectory.directory)), stagingDirectory };
     } catch (reason) {
