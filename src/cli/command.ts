@@ -62,6 +62,8 @@ export interface CommandContext extends ProcessContext {
   readonly admin: AdminClient;
   /** The engine that the docker command uses. */
   readonly engine: EngineClient;
+  /** True if the user has chosen the socket for the whole cluster. `engine` is then that of this host. */
+  readonly usesAllHosts?: boolean;
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
   readonly services: readonly ServiceViews[];

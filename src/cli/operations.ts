@@ -110,5 +110,6 @@ function stepOf({ step, ending, error }: OperationMessage): string {
 function activityOf(operation: OperationMessage): string {
   const { ending, progress } = operation;
   if (ending !== null || progress === null) return stepOf(operation);
-  return `${progress.activity ?? operation.step}: ${size(progress.doneBytes)} of ${size(progress.totalBytes)}`;
+  const { activity = operation.step, doneBytes, totalBytes } = progress;
+  return totalBytes === 0 ? activity : `${activity}: ${size(doneBytes)} of ${size(totalBytes)}`;
 }

@@ -1,4 +1,5 @@
 /** Runs one command line and returns its exit code. */
+import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
 import { adminClientOf, type EngineClient, type SendCall } from './clients.js';
 import { isReadOnlyCall } from './command-line/declaration.js';
@@ -104,7 +105,15 @@ async function createContext(
 ): Promise<CommandContext> {
   const { engine, send } = await locatePlugin(program, globals, givenSocket);
   const dockerConfig = configFolder(globals, program.env);
-  return { ...program, engine, dockerConfig, admin: adminClientOf(send), services: program.extensions };
+  const usesAllHosts = engineEndpoint(globals, program.env).endsWith(`/openebs/${CLUSTER_SOCKET}`);
+  return {
+    ...program,
+    engine,
+    usesAllHosts,
+    dockerConfig,
+    admin: adminClientOf(send),
+    services: program.extensions,
+  };
 }
 
 /**
