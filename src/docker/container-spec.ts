@@ -51,31 +51,43 @@ export function usedContainersOf(spec: Pick<ContainerSpec, 'HostConfig'>): strin
   return [...new Set([...modes, ...others].filter((name) => name !== ''))];
 }
 
-interface Mount {
+/** A mount that a container asks for. Its paths are absolute, and have no slash at their end. */
+export interface SpecMount {
+  /** `bind` or `volume`. */
   readonly type: string;
+  /** A path of the host, or the name of a volume. */
   readonly source: string;
+  readonly target: string;
   readonly isReadOnly: boolean;
 }
 
 /**
  * The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none.
  */
-function mountsOf(spec: ContainerSpec): Mount[] {
+export function mountsOf(spec: ContainerSpec): SpecMount[] {
   const { Binds, Mounts } = spec.HostConfig ?? {};
   const binds = (Binds ?? []).map((text) => {
-    const [source = '', , options = ''] = text.split(':');
+    const [source = '', target = '', options = ''] = text.split(':');
     return {
       type: source.startsWith('/') ? 'bind' : 'volume',
       source: text.includes(':') ? source : '',
+      target,
       isReadOnly: options.split(',').includes('ro'),
     };
   });
-  const mounts = (Mounts ?? []).map(({ Type, Source, ReadOnly }) => ({
+  const mounts = (Mounts ?? []).map(({ Type, Source, Target, ReadOnly }) => ({
     type: Type ?? '',
     source: Source ?? '',
+    target: Target ?? '',
     isReadOnly: ReadOnly === true,
   }));
-  return [...binds, ...mounts].filter(({ source }) => source !== '');
+  return [...binds, ...mounts]
+    .filter(({ source }) => source !== '')
+    .map((mount) => ({
+      ...mount,
+      source: mount.type === 'bind' ? posix.resolve('/', mount.source) : mount.source,
+      target: posix.resolve('/', mount.target),
+    }));
 }
 
 function sourcesOf(spec: ContainerSpec, type: 'bind' | 'volume'): string[] {
@@ -95,16 +107,14 @@ const SAME_EVERYWHERE =
 
 /** The sources of the container's bind mounts, except those that every host has. */
 export function boundPathsOf(spec: ContainerSpec): string[] {
-  return sourcesOf(spec, 'bind')
-    .map((source) => posix.resolve('/', source))
-    .filter((source) => !SAME_EVERYWHERE.test(source));
+  return sourcesOf(spec, 'bind').filter((source) => !SAME_EVERYWHERE.test(source));
 }
 
 /** The sources of the bind mounts to which the container can write. */
 export function writablePathsOf(spec: ContainerSpec): string[] {
   return mountsOf(spec)
     .filter(({ type, isReadOnly }) => type === 'bind' && !isReadOnly)
-    .map(({ source }) => posix.resolve('/', source));
+    .map(({ source }) => source);
 }
 
 /** The devices of `--gpus` have no path, so `pathsOf` returns this word for them. */

@@ -15,9 +15,11 @@ import type { HttpDockerClient } from './http-client.js';
 import { changeShared } from './shared-objects.js';
 import {
   firstEntryOf,
+  readEntries,
   readTar,
   type TarEntry,
   type TarFile,
+  type TarItem,
   type TarLink,
   writeDirectory,
   writeTar,
@@ -33,6 +35,12 @@ export interface RegularFile {
   readonly entry: TarEntry;
   /** Null if the file is too large. */
   readonly content: Buffer | null;
+}
+
+/** A part of a small directory. */
+export interface TreeItem extends TarItem {
+  /** Relative to that directory, which is `.` itself. */
+  readonly name: string;
 }
 
 /** A name that no directory contains. */
@@ -118,6 +126,22 @@ export class HostFiles {
     if (entry.size > maxBytes) return { entry, content: null };
     const [found] = await readTar(archive, 'latin1').catch(unreadable(file));
     return { entry, content: Buffer.from(found?.content ?? '', 'latin1') };
+  }
+
+  /**
+   * Returns a file, or a directory with all that is below it. Null if that is too large, or cannot be read.
+   */
+  async readTree(ctx: Ctx, file: string, maxBytes: number): Promise<TreeItem[] | 'missing' | null> {
+    if ((await this.kindOf(ctx, file)) === 'missing') return 'missing';
+    try {
+      const archive = await this.#pack(ctx, bindUnderBaseName(file), maxBytes);
+      if (archive.length > maxBytes) return null;
+      const nameOf = ({ entry }: TarItem) => path.normalize(path.relative(path.basename(file), entry.name));
+      return (await readEntries(archive)).map((item) => ({ ...item, name: nameOf(item) }));
+    } catch (reason) {
+      if (hasCode(reason, 'conflict')) return null;
+      throw reason;
+    }
   }
 
   /** Returns the owner and the mode of a directory. */

@@ -65,13 +65,31 @@ export async function readFilesAndLinks(
   });
 }
 
+/** An entry of any type. Only a regular file has content. */
+export interface TarItem {
+  readonly entry: TarEntry;
+  readonly content: Buffer;
+}
+
+/**
+ * All entries of an archive.
+ * @throws `conflict` if the archive is damaged or incomplete
+ */
+export async function readEntries(archive: Buffer): Promise<TarItem[]> {
+  const entries: Extracted[] = [];
+  await extract(archive, (entry) => entries.push(entry));
+  return entries.map(({ header, chunks }) => ({ entry: entryOf(header), content: Buffer.concat(chunks) }));
+}
+
 /** Describes the first entry. The rest of the archive may be missing. Returns null if there is no entry. */
 export async function firstEntryOf(archive: Buffer): Promise<TarEntry | null> {
   const headers: Header[] = [];
   await extract(archive, ({ header }) => headers.push(header)).catch(() => undefined);
   const [first] = headers;
-  if (first === undefined) return null;
-  const { name, type, size, mode, uid, gid, mtime, pax } = first;
+  return first === undefined ? null : entryOf(first);
+}
+
+function entryOf({ name, type, size, mode, uid, gid, mtime, pax }: Header): TarEntry {
   return {
     name,
     type,

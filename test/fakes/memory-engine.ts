@@ -1,4 +1,5 @@
 /** A Docker engine in memory. It passes contract/engine-contract.ts. */
+import { mountsOf } from '../../src/docker/container-spec.js';
 import { createHash } from 'node:crypto';
 import type { EngineInfo } from '../../src/docker/about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
@@ -320,9 +321,8 @@ export class MemoryEngine extends DockerClient {
   }
 
   protected mountsOf({ spec }: FakeContainer): JsonObject[] {
-    return (spec.HostConfig?.Binds ?? []).map((bind) => {
-      const [source = '', Destination, mode] = bind.split(':');
-      const RW = mode !== 'ro';
+    return mountsOf(spec).map(({ isReadOnly, source, target: Destination }) => {
+      const RW = !isReadOnly;
       if (source.startsWith('/')) return { Type: 'bind', Source: source, Destination, RW };
       const Driver = this.volumes.get(source)?.['Driver'] ?? 'openebs';
       return { Type: 'volume', Name: source, Driver, Destination, RW };

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
+import { HOME_LABEL } from '../../docker/compose-source.js';
 import { isOwnDriver } from '../../docker/containers.js';
 import { AppError } from '../../errors.js';
 import type { HttpAnswer } from '../../lib/http-call.js';
@@ -97,7 +98,8 @@ async function createContainer(
   const image = await images.bring(ctx, spec.Image ?? '', host, isDockerCommand(request));
   // Parse the body again: `spec` omits invalid fields, and the engine must see them to reject them.
   const given = asObject(parseJson(body));
-  const wanted = withImage(withoutHosts(given), image);
+  const placed = withImage(withoutHosts(given), image);
+  const wanted = projectOf(spec) !== '' && isCompose(request) ? withHome(placed, proxy.own()) : placed;
   // JavaScript would round large numbers in the body, so the original text is sent unless something has
   // changed.
   const sent = isDeepStrictEqual(wanted, given) ? body : JSON.stringify(wanted);
@@ -108,6 +110,11 @@ async function createContainer(
   if (!image.kept) return answer;
   const Warnings = [created['Warnings'] ?? [], image.kept.warning].flat();
   return { ...answer, text: JSON.stringify({ ...created, Warnings }) };
+}
+
+/** The labels of Compose name its files, but not their host. Snapshots and backups need that. */
+function withHome(spec: JsonObject, { node }: EngineHost): JsonObject {
+  return { ...spec, Labels: { ...asObject(spec['Labels']), [HOME_LABEL]: node } };
 }
 
 /**
