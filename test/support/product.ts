@@ -241,7 +241,7 @@ export async function listeningPorts(host: LabHost): Promise<string[]> {
  * certificate authority, which a host writes some seconds after its first start.
  */
 export const volumeIndependentKeys =
-  /^\/openebs\/(events|registry|objects|services|vsms|authority|inventory)\b/;
+  /^\/openebs\/(events|registry|objects|services|vsms|authority|inventory|projects|project-backups)\b/;
 
 /**
  * Lists the mounts in the plugin's directory as the engine sees them: `ID: ext4` for each mount (several if

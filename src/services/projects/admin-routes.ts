@@ -2,12 +2,17 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
-import { configurationShape as configuration } from './manifest.js';
+import type { ProjectDisk } from './definition/disk.js';
+import type { Definitions } from './definition/definitions.js';
+import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
+import { type InspectionDeps, inspectProject, locateProject } from './inspection.js';
+import { configurationShape as configuration, savedFileShape } from './manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
     readonly projects: typeof projectRoutes;
+    readonly projectHosts: typeof projectHostRoutes;
   }
 }
 
@@ -15,12 +20,66 @@ export interface ProjectRouteDeps {
   readonly ctx: Ctx;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
+  readonly definitions: Pick<Definitions, 'readHere'>;
+  readonly disk: Pick<ProjectDisk, 'write'>;
+  readonly inspection: InspectionDeps;
+}
+
+export interface ProjectHostRouteDeps extends Pick<ProjectRouteDeps, 'ctx' | 'inspection'> {
+  readonly forwarding: Pick<Forwarding, 'call'>;
 }
 
 const project = z.string();
 
-export function projectRoutes({ ctx, projects, projectMoves }: ProjectRouteDeps) {
+const paths = z.array(z.string().startsWith('/')).readonly();
+
+/** The routes about the projects of all hosts. */
+export function projectHostRoutes({ ctx, forwarding, inspection }: ProjectHostRouteDeps) {
+  const { node: self, records, reports } = inspection;
   return [
+    get('/v1/project-reports', {
+      // The paths of directories, and the names of volumes.
+      isReadOnly: true,
+      handle: () => ({ projects: reports.all(), host: records.nodeName(self) }),
+    }),
+    get('/v1/project-hosts/:name', {
+      input: z.strictObject({ name: project, only: z.literal('here').optional() }),
+      async handle({ name, only }) {
+        const node = only === undefined ? await locateProject(ctx, inspection, name) : self;
+        return { node, host: records.nodeName(node), self };
+      },
+    }),
+    post('/v1/project-requests', {
+      hasFiles: true,
+      input: routeNameShape.extend({ node: z.string(), input: z.unknown() }),
+      handle: ({ node, method, path, input }) => forwarding.call(ctx, node, { method, path }, input),
+    }),
+  ];
+}
+
+/** The routes about the projects of this host. Other hosts can call them too (hosts/forwarding.ts). */
+export function projectRoutes({
+  ctx,
+  definitions,
+  disk,
+  inspection,
+  projects,
+  projectMoves,
+}: ProjectRouteDeps) {
+  return [
+    post('/v1/projects/inspections', {
+      input: z.strictObject({ project }),
+      handle: (request) => inspectProject(ctx, inspection, request.project),
+    }),
+    post('/v1/projects/read-files', {
+      input: z.strictObject({ source: configuration.shape.source, mounted: paths, more: paths }),
+      handle: (request) => definitions.readHere(ctx, request),
+    }),
+    post('/v1/projects/write-file', {
+      hasFiles: true,
+      input: z.strictObject({ file: savedFileShape }),
+      handle: ({ file }) => disk.write(ctx, file),
+    }),
     get('/v1/projects', {
       // The paths of files, without their content.
       isReadOnly: true,
@@ -43,7 +102,7 @@ export function projectRoutes({ ctx, projects, projectMoves }: ProjectRouteDeps)
       input: z.strictObject({
         project,
         name: z.string().optional(),
-        configuration,
+        configuration: configuration.optional(),
         maxHoldMs: z.number().optional(),
       }),
       handle: (request) => projects.snapshot(ctx, request),

@@ -1,7 +1,14 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
+import { createHash } from 'node:crypto';
 import { labelsOf } from '../../docker/container-labels.js';
 import type { Configuration, Deployment, SavedFile, Service } from './manifest.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
+
+/**
+ * Marks a container whose mounts the plugin has changed together with the Compose files. Only Compose can
+ * compute its new hash, so it keeps the former one until the next `up`.
+ */
+export const CONVERTED_LABEL = 'openebs.converted';
 
 /**
  * Returns the services whose containers were created from other files or variables. None if that is unknown.
@@ -10,10 +17,18 @@ export function servicesNotDescribed(
   { services }: Configuration,
   containers: readonly SavedContainer[],
 ): string[] {
-  const differing = containers.filter((container) =>
-    services?.some((service) => service.name === container.service && hasOtherHash(container, service)),
-  );
+  const differing = containers
+    .filter(({ spec }) => !(CONVERTED_LABEL in labelsOf(spec)))
+    .filter((container) =>
+      services?.some((service) => service.name === container.service && hasOtherHash(container, service)),
+    );
   return [...new Set(differing.map(({ service }) => service))];
+}
+
+/** True if the hashes in the labels of the containers show that Compose has created them from these files. */
+export function isProvenBy(files: Configuration, containers: readonly SavedContainer[]): boolean {
+  const isConverted = containers.some(({ spec }) => CONVERTED_LABEL in labelsOf(spec));
+  return files.services !== null && !isConverted && servicesNotDescribed(files, containers).length === 0;
 }
 
 function hasOtherHash({ spec }: SavedContainer, { hash, hasComparableHash }: Service): boolean {
@@ -71,11 +86,15 @@ export function areSameServices(one: Deployment, other: Deployment): boolean {
 
 /** True if the containers have the same names, images and configurations. Their IDs can differ. */
 export function areSameContainers(one: readonly SavedContainer[], other: readonly SavedContainer[]): boolean {
-  const describe = (containers: readonly SavedContainer[]) =>
-    containers
-      .map(({ name, image, spec }) => JSON.stringify([name, image.id, labelsOf(spec)[HASH_LABEL]]))
-      .toSorted();
-  return describe(one).join() === describe(other).join();
+  return versionOf(one) === versionOf(other);
+}
+
+/** Returns a text that is equal for the same containers, and shows nothing of them. */
+export function versionOf(containers: readonly SavedContainer[]): string {
+  const lines = containers.map(({ name, image, spec }) =>
+    JSON.stringify([name, image.id, labelsOf(spec)[HASH_LABEL]]),
+  );
+  return createHash('sha256').update(lines.toSorted().join()).digest('hex').slice(0, 12);
 }
 
 /**

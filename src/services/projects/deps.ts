@@ -3,18 +3,16 @@ import type { Operations } from '../../operations/operations.js';
 import type { RollbackRequest } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
-import type { DockerClient } from '../../docker/client.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
-import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { ManifestFiles } from './manifest-files.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { Definitions } from './definition/definitions.js';
+import type { ProjectHostDeps } from './host-deps.js';
+import type { ProjectTracker } from './tracker.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 
-export interface ProjectDeps {
-  /** This host. */
-  readonly node: string;
-  readonly engine: DockerClient;
-  readonly files: ManifestFiles;
-  readonly records: VolumeRecords;
+export interface ProjectDeps extends ProjectHostDeps {
+  readonly definitions: Pick<Definitions, 'capture' | 'readHere' | 'withPresentFiles'>;
+  readonly tracker: Pick<ProjectTracker, 'placesOf'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly operations: Operations;
   readonly events: Pick<OwnEvents, 'note'>;

@@ -1,17 +1,20 @@
 /** Writes the manifest of a new project snapshot, before an operation takes the snapshots of its volumes. */
+import { dirname } from 'node:path';
 import type { Ctx } from '../../context.js';
-import { boundPathsOf } from '../../docker/container-spec.js';
-import { isOwnDriver } from '../../docker/containers.js';
 import { AppError } from '../../errors.js';
-import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import { servicesNotDescribed } from './comparison.js';
+import { copiedPathsIn } from './definition/definitions.js';
+import { isWithin } from './definition/file-names.js';
 import type { ProjectDeps } from './deps.js';
+import { describePlace, isLeftBehind } from './places/place.js';
+import type { Place } from './places/shapes.js';
 import {
   type Deployment,
   imagesOf,
   type Manifest,
   type ProjectObjects,
+  type SavedFile,
   type SavedVolume,
   volumesWithSnapshot,
 } from './manifest.js';
@@ -26,19 +29,26 @@ export interface DraftRequest {
   readonly name?: string | undefined;
   readonly objects: ProjectObjects;
   readonly deployment: Deployment;
+  readonly periods?: readonly string[] | undefined;
   readonly next?: Deployment;
   readonly incoming?: SavedVolume[];
   readonly finished?: SavedVolume[];
 }
 
-const PREFIXES = { manual: '', update: 'before-update-', rollback: 'before-rollback-' };
+const PREFIXES = {
+  manual: '',
+  schedule: 'scheduled-',
+  update: 'before-update-',
+  rollback: 'before-rollback-',
+};
 
 /**
  * Saves the draft, and returns it.
  * @throws `conflict` if the project or one of its volumes has a snapshot of that name
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
-  const { project, kind, objects, deployment, next, incoming = [], finished } = request;
+  const { project, kind, objects, periods, next, incoming = [], finished } = request;
+  const deployment = withoutForeignMounts(request.deployment);
   const { containers, networks, volumes } = objects;
   const { manifests, damaged } = await deps.files.list(project);
   const ofVolumes = await Promise.all(
@@ -53,12 +63,14 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
       `project ${project} or one of its volumes already has a snapshot ${name}: choose another name`,
     );
   const lost = await lostImages(ctx, deps, { containers, deployment });
+  const places = await findPlaces(ctx, deps, request);
   const draft: Manifest = {
     schema: 1,
     project,
     name,
     sequence: (manifests.at(-1)?.sequence ?? 0) + 1,
     kind,
+    periods,
     createdAt: now.toISOString(),
     state: 'draft',
     containers: await Promise.all(
@@ -69,11 +81,39 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     incoming,
     finished,
     deployment,
-    notes: [...notesOnData(objects), ...notesOnFiles(objects, deployment), ...lost],
+    notes: [...places.flatMap(noteOnPlace), ...notesOnFiles(objects, deployment), ...lost],
+    leftBehind: places.filter(isLeftBehind).map(describePlace),
     next,
   };
   await deps.files.save(draft);
   return draft;
+}
+
+/** A rollback must not touch a certificate or any other file that the project only borrows from its host. */
+function withoutForeignMounts(deployment: Deployment): Deployment {
+  const { files, source } = deployment;
+  // The real path of a missing file shows where the directory is without its links.
+  const missing = files.find(({ copy, path }) => copy === null && dirname(path) === source.directory);
+  const isOwn = ({ path, realPath }: SavedFile) =>
+    missing ? isWithin(realPath, dirname(missing.realPath)) : isWithin(path, source.directory);
+  return {
+    ...deployment,
+    files: files.filter((file) => file.mount === undefined || isOwn(file)),
+  };
+}
+
+/** After `down`, only the stored definition says what the containers have mounted. */
+async function findPlaces(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { deployment, objects, project }: DraftRequest,
+): Promise<Place[]> {
+  const stored = await deps.files.findDefinition(project);
+  const absent = (stored?.containers ?? []).filter(
+    ({ service }) => !objects.containers.some((one) => one.service === service),
+  );
+  const containers = [...objects.containers, ...absent];
+  return deps.tracker.placesOf(ctx, { project, containers, volumes: objects.volumes, deployment });
 }
 
 async function withDigest(
@@ -88,52 +128,45 @@ async function withDigest(
 /** Adds the secrets and configs that Compose has copied into a container. */
 export async function withCopiedFiles(
   ctx: Ctx,
-  { engine }: ProjectDeps,
+  { engine }: Pick<ProjectDeps, 'engine'>,
   container: SavedContainer,
-  { services }: Deployment,
+  deployment: Deployment,
 ): Promise<SavedContainer> {
   const copiedFiles: SavedContainer['copiedFiles'] = [];
-  for (const path of services?.find(({ name }) => name === container.service)?.copiedPaths ?? []) {
+  for (const path of copiedPathsIn(deployment, container.service)) {
     const archive = await engine.readFile(ctx, container.id, path);
     if (archive) copiedFiles.push({ path, base64: archive.toString('base64') });
   }
   return { ...container, copiedFiles };
 }
 
-/** Returns one line for each volume and bind mount of a project whose data the plugin does not keep. */
-export function notesOnData(
-  { containers, volumes }: ProjectObjects,
-  isKept: (path: string) => boolean = () => false,
-): string[] {
-  const foreign = volumes.filter(({ id }) => id === null);
-  const paths = containers.flatMap(({ service, spec }) =>
-    boundPathsOf(spec)
-      .filter((path) => !isKept(path))
-      .map((path) => `not kept: bind mount ${path} of service ${service}`),
-  );
-  const others = foreign.map(({ name, spec }) => {
-    const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;
-    const driver = String(spec.Driver);
-    const cause = isOwnDriver(driver)
-      ? ', which the project only reads or which belongs to another one'
-      : ` of the driver ${driver}`;
-    return `not kept: volume ${shown}${cause}`;
-  });
-  return [...new Set(paths), ...others];
+/** Returns a line for a place whose data a snapshot does not have. */
+function noteOnPlace(place: Place): string[] {
+  const { isLeftOut, kind, mounts, reason } = place;
+  const name = describePlace(place);
+  const services = [...new Set(mounts.map(({ service }) => service))].join(', ');
+  const texts: Partial<Record<Place['kind'], string>> = {
+    directory: `bind mount ${name} of service ${services}`,
+    'local volume': `${name} of the driver local`,
+    'foreign volume': `${name}, because ${reason ?? ''}`,
+    'borrowed volume': `${name}, which the project only reads or which belongs to another one`,
+  };
+  const text = texts[kind];
+  return text === undefined || isLeftOut ? [] : [`not kept: ${text}`];
 }
 
 function notesOnFiles({ containers }: ProjectObjects, deployment: Deployment): string[] {
   if (deployment.files.length === 0)
     return ['not kept: the Compose files, which were not found on this host'];
-  if (deployment.services === null)
-    return [
-      'the Compose files are kept as they are now: without "docker compose", nothing shows whether they were edited since',
-    ];
-  return servicesNotDescribed(deployment, containers).map(
+  const lacking = (deployment.contents?.lacking ?? []).map(
+    ({ path, reason }) => `not kept: ${path}, because ${reason}`,
+  );
+  const undescribed = servicesNotDescribed(deployment, containers).map(
     (service) =>
       `the kept files do not describe the containers of service ${service}, because they were edited or need variables of a ` +
       'shell: a rollback restores the containers as they were, and "docker compose up" then changes them',
   );
+  return [...lacking, ...undescribed];
 }
 
 async function lostImages(

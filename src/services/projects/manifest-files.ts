@@ -5,11 +5,22 @@ import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
-import { type Deployment, deploymentShape, type Manifest, manifestShape } from './manifest.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import {
+  type Definition,
+  definitionShape,
+  type Deployment,
+  deploymentShape,
+  type Manifest,
+  manifestShape,
+} from './manifest.js';
+import { type ProjectState, projectStateShape } from './places/shapes.js';
 
 const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
 const DEPLOYMENTS = 'deployments.json';
+const DEFINITION = 'definition.json';
+const STATE = 'state.json';
 const MOVE = 'move.json';
 const INTERRUPTED = 'interrupted-rollback.json';
 /**
@@ -40,6 +51,7 @@ export interface ProjectFiles {
  */
 export class ManifestFiles {
   readonly #directory: string;
+  readonly #writes = new KeyedMutex();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -109,6 +121,34 @@ export class ManifestFiles {
     return rm(path.join(this.#directory, project, DEPLOYMENTS), { force: true });
   }
 
+  /** Returns null if it is missing or damaged. The next capture then writes it again. */
+  async findDefinition(project: string): Promise<Definition | null> {
+    return definitionShape.safeParse(parseJson((await this.#text(project, DEFINITION)) ?? '')).data ?? null;
+  }
+
+  saveDefinition(definition: Definition): Promise<void> {
+    return this.#write(definition.project, DEFINITION, definition);
+  }
+
+  /**
+   * Returns null unless this host follows the project.
+   * @throws if the file is damaged, because its schedules must not end in silence
+   */
+  findState(project: string): Promise<ProjectState | null> {
+    const damaged = `/var/lib/openebs/projects/${project}/${STATE} is damaged: delete it, and run "docker openebs project protect ${project}"`;
+    return readJsonFile(path.join(this.#directory, project, STATE), projectStateShape, damaged);
+  }
+
+  saveState(project: string, state: ProjectState): Promise<void> {
+    return this.#write(project, STATE, state);
+  }
+
+  /** Deletes the state and the definition of a project. Its snapshots stay. */
+  async forget(project: string): Promise<void> {
+    for (const file of [STATE, DEFINITION])
+      await rm(path.join(this.#directory, project, file), { force: true });
+  }
+
   /** Reads what `saveMove` has written. Returns null if the project is not moving. */
   findMove<Plan>(project: string, shape: z.ZodType<Plan>): Promise<Plan | null> {
     const damaged = `/var/lib/openebs/projects/${project}/${MOVE} is damaged: make sure that only one host has the project, and delete the file`;
@@ -147,8 +187,11 @@ export class ManifestFiles {
   async #write(project: string, file: string, value: object): Promise<void> {
     const directory = path.join(this.#directory, project);
     await mkdir(directory, { recursive: true, mode: 0o700 });
-    await removeUnfinished(directory);
-    await writeFileAtomic(path.join(directory, file), JSON.stringify(value));
+    // One write would take the temporary file of another one for the leftover of a crash.
+    await this.#writes.run(project, new AbortController().signal, async () => {
+      await removeUnfinished(directory);
+      await writeFileAtomic(path.join(directory, file), JSON.stringify(value));
+    });
   }
 }
 

@@ -16,15 +16,38 @@ import { quote } from '../../lib/text.js';
 
 const rights = z.object({ mode: z.int(), uid: z.int(), gid: z.int() });
 
-const savedFile = z.object({
+export const savedFileShape = z.object({
   /** Absolute, as Compose names it. */
   path: z.string(),
   /** Without symbolic links. */
   realPath: z.string(),
   /** Null: the file does not exist. Compose would read it if it did. */
   copy: rights.extend({ base64: z.string(), directory: rights }).nullable(),
+  /** The read-only mount that is this file, or a directory above it. */
+  mount: z.string().optional(),
 });
-export type SavedFile = z.infer<typeof savedFile>;
+export type SavedFile = z.infer<typeof savedFileShape>;
+
+/** Returns the content of a file; nothing if it has no copy. */
+export function textOf(file: SavedFile | undefined): string {
+  return Buffer.from(file?.copy?.base64 ?? '', 'base64').toString();
+}
+
+/** What the reader has found in the files (definition/reader.ts). */
+const contents = z.object({
+  /** The paths of all Compose files, also those from `include` and `extends`. */
+  composeFiles: z.array(z.string()),
+  services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
+  buildContexts: z.array(z.string()),
+  /** The variables that have neither a value in an env file nor a default. */
+  unsetVariables: z.array(z.string()),
+  /** The files that Compose needs, and that have no copy. */
+  lacking: z.array(z.object({ path: z.string(), reason: z.string() })),
+  /** The paths that no longer exist. Their copies are from an earlier reading. */
+  deleted: z.array(z.string()),
+  /** The program that runs Compose for the user, such as Portainer. */
+  manager: z.object({ name: z.string(), namesFiles: z.boolean() }).optional(),
+});
 
 const service = z.object({
   name: z.string(),
@@ -51,14 +74,17 @@ export const configurationShape = z.object({
     files: z.array(z.string()).readonly(),
     envFiles: z.array(z.string()).readonly(),
   }),
-  files: z.array(savedFile),
+  /** The ID of the node that has these paths, if Compose has used the socket for the whole cluster. */
+  home: z.string().optional(),
+  files: z.array(savedFileShape),
+  contents: contents.optional(),
   /** Null if the command could not ask Compose. */
   services: z.array(service).nullable(),
   /** Docker's names of the volumes in the files. */
   volumes: z.array(z.string()),
 });
 /**
- * The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them.
+ * The files of a project at one time, and what they mean. Only the command can ask Compose for the services.
  */
 export type Configuration = z.infer<typeof configurationShape>;
 
@@ -81,23 +107,34 @@ const volume = z.object({
 });
 export type SavedVolume = z.infer<typeof volume>;
 
-export const manifestShape = z.object({
-  schema: z.literal(1),
+export const definitionShape = z.object({
   project: z.string(),
+  /** Each comes after those that it depends on. */
+  containers: z.array(savedContainerShape),
+  networks: z.array(savedNetworkShape),
+  volumes: z.array(volume),
+  deployment: deploymentShape,
+});
+/**
+ * All that a project needs on an empty host, besides its data and the content of its images. Snapshots,
+ * backups, moves and standbys carry it in this form. It contains secrets.
+ */
+export type Definition = z.infer<typeof definitionShape>;
+
+export const manifestShape = definitionShape.extend({
+  schema: z.literal(1),
   /** The snapshots of its volumes have the same name. */
   name: z.string(),
   /** Orders the snapshots of a project, because the clock can be set back. */
   sequence: z.int(),
   /** update: taken by the provider service. rollback: the state that a rollback has replaced. */
-  kind: z.enum(['manual', 'update', 'rollback']),
+  kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
+  /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
+  periods: z.array(z.string()).readonly().optional(),
   /** RFC 3339. */
   createdAt: z.string(),
   /** Users see only complete ones. The others tell the next process what to clean up. */
   state: z.enum(['draft', 'complete', 'removing']),
-  /** Each comes after those that it depends on. */
-  containers: z.array(savedContainerShape),
-  networks: z.array(savedNetworkShape),
-  volumes: z.array(volume),
   /**
    * Only for the kind `rollback`: the volumes that the rollback brought back into the project, under their
    * names at that time. They also have a snapshot of this name, but are not part of the state that this
@@ -109,9 +146,10 @@ export const manifestShape = z.object({
    * no snapshot.
    */
   finished: z.array(volume).optional(),
-  deployment: deploymentShape,
   /** What a rollback cannot bring back, for users. */
   notes: z.array(z.string()),
+  /** The places to which its containers write, and that keep their newer data in a rollback. */
+  leftBehind: z.array(z.string()).optional(),
   /** Only in the draft of an update: what Compose is about to apply. */
   next: deploymentShape.optional(),
 });

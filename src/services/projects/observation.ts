@@ -1,15 +1,17 @@
 /** Reads the containers, networks and volumes of a Compose project from the engine of this host. */
 import type { Ctx } from '../../context.js';
+import { projectFilter } from '../../docker/client.js';
 import { isOneOff, networksOf } from '../../docker/container-spec.js';
 import type { Container, Image, Mount, TextMap } from '../../docker/shapes.js';
-import { type ComposeSource, composeSourceOf } from '../../docker/compose-source.js';
+import { type ComposeSource, composeSourceOf, HOME_LABEL } from '../../docker/compose-source.js';
 import {
   composeProjectOf,
   type InspectImage,
   labelsOf,
   PROJECT_LABEL,
 } from '../../docker/container-labels.js';
-import type { ProjectDeps } from './deps.js';
+import { AppError } from '../../errors.js';
+import type { ProjectHostDeps } from './host-deps.js';
 import type { Configuration, Deployment, ProjectObjects, SavedVolume } from './manifest.js';
 import {
   inDependencyOrder,
@@ -18,19 +20,22 @@ import {
   type SavedImage,
 } from '../../docker/saved-container.js';
 
-type Deps = Pick<ProjectDeps, 'engine' | 'records'>;
+type Deps = Pick<ProjectHostDeps, 'engine' | 'records'>;
 
 /** The containers of a project as they are now. */
 export interface ObservedContainers extends Pick<ProjectObjects, 'containers'> {
   /** The paths with which Compose has created the newest container. */
   readonly source: ComposeSource;
+  /** The node that has these paths, if that is known. */
+  readonly home: string | undefined;
 }
 
 /** Observes the containers of a project. Those of `compose run` are not part of it. */
 export async function observeContainers(ctx: Ctx, deps: Deps, project: string): Promise<ObservedContainers> {
   const members = await inspectMembers(ctx, deps, project);
   const labels = await ownLabelsOf(members.at(-1), (id) => deps.engine.inspect(ctx, 'images', id));
-  return { containers: inDependencyOrder(members.map(saveContainer)), source: composeSourceOf(labels) };
+  const containers = inDependencyOrder(members.map(saveContainer));
+  return { containers, source: composeSourceOf(labels), home: labels[HOME_LABEL] };
 }
 
 /** Names of volumes that belong to a project if they exist, even if no container or label refers to them. */
@@ -149,7 +154,7 @@ export function savedImageOf(reference: string, { Id: id, RepoDigests }: Image):
 }
 
 /** The engine leaves out the default registry. */
-function repositoryOf(reference: string): string {
+export function repositoryOf(reference: string): string {
   return reference
     .replace(/@.*/, '')
     .replace(/:[^/]*$/, '')
@@ -170,4 +175,18 @@ export async function withImages(
     }),
   );
   return { ...configuration, images: images.flat() };
+}
+
+/** Compose can wait this long for a health check between two containers of an update. */
+const UPDATE_MS = 5 * 60_000;
+
+/** @throws `in_use` if a container of the project is so new that its update may still be in progress */
+export async function rejectIfJustUpdated(
+  ctx: Ctx,
+  { engine }: Pick<ProjectHostDeps, 'engine'>,
+  project: string,
+): Promise<void> {
+  const listed = await engine.list(ctx, 'containers', projectFilter(project));
+  if (listed.some((one) => !isOneOff(one) && Math.abs(Date.now() - one.Created * 1000) < UPDATE_MS))
+    throw new AppError('in_use', `project ${project} has just been updated`);
 }

@@ -2,16 +2,31 @@ import path from 'node:path';
 import { ApiProxy } from '../../cluster/docker-api/api-proxy.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
-import { syncOnHost } from '../../lib/host-root.js';
+import { HostFiles } from '../../docker/host-files.js';
+import { hasCode } from '../../errors.js';
+import { locateOnHost, syncOnHost } from '../../lib/host-root.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { Core } from '../core.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
-import { projectRoutes } from './admin-routes.js';
+import { keyOf, requireVolume, runningController } from '../snapshots/hosts.js';
+import { checkRoutineSpaceRoute } from '../snapshots/routes.js';
+import { projectHostRoutes, projectRoutes } from './admin-routes.js';
+import { Definitions } from './definition/definitions.js';
+import { HostDisk, type ProjectDisk } from './definition/disk.js';
+import type { ReadFiles, ReadRequest } from './definition/reader.js';
+import { Forwarding } from './hosts/forwarding.js';
+import { clusterExtension, createProjectRecords } from './hosts/records.js';
+import { configurationShape } from './manifest.js';
+import { projectMetrics } from './metrics.js';
+import { createScanner } from './places/scan.js';
+import { ProjectReports } from './reports.js';
+import { ProjectSnapshotSchedules } from './snapshot-schedules.js';
+import { ProjectTracker } from './tracker.js';
 import { ManifestFiles } from './manifest-files.js';
 import type { ProjectMoveDeps } from './move/plan.js';
 import { ProjectMoves } from './move/project-moves.js';
-import type { ProjectRequests } from './project-requests.js';
 import { ProjectService } from './project-service.js';
 import type { SendingDeps } from './sending/deps.js';
 import type { ProjectHosts } from './sending/project-hosts.js';
@@ -21,23 +36,57 @@ import { TunneledProjectHosts } from './sending/tunneled-hosts.js';
 const SETTLE_MS = 5000;
 
 export interface ProjectsApi {
-  readonly projects: ProjectRequests;
+  readonly projects: ProjectService;
   readonly sending: SendingDeps;
+  readonly definitions: Definitions;
+  readonly disk: ProjectDisk;
+  readonly tracker: ProjectTracker;
+  readonly reports: ProjectReports;
+  readonly forwarding: Forwarding;
 }
 
-/** Has a directory for each Compose project, with the manifests of its snapshots. */
-const MANIFESTS_DIRECTORY = 'projects';
+/** Has a directory for each Compose project, with its definition and the manifests of its snapshots. */
+const PROJECTS_DIRECTORY = 'projects';
 
 export const plugin: ServicePlugin<ProjectsApi> = {
-  files: [MANIFESTS_DIRECTORY],
+  files: [PROJECTS_DIRECTORY],
+  cluster: clusterExtension,
+  metrics: [projectMetrics],
   start(ctx, core, apiOf) {
-    const { config, paths } = core;
+    const { config, engine, link, node, paths, records } = core;
     const { rollbacks, snapshots } = apiOf(snapshotsPlugin);
+    const files = new ManifestFiles(paths.view(path.join(paths.state, PROJECTS_DIRECTORY)));
+    const sharesEngine = config.clusterApi;
+    const forwarding = new Forwarding(ctx, { link, node, records, sharesEngine });
+    const disk = new HostDisk({
+      files: new HostFiles(engine, 'openebs-project-files'),
+      jobs: core.jobs,
+      locate: (file) => locateOnHost(paths.view, file),
+    });
+    const readOn = (caller: Ctx, home: string, request: ReadRequest) =>
+      readOnOtherHost(caller, core, forwarding, { home, request });
+    const definitions = new Definitions({ engine, files, node, records, disk, readOn });
+    const projectRecords = createProjectRecords({ node, state: core.ownState, cache: core.cache });
+    const reports = new ProjectReports({ records, projectRecords });
+    const tracker = new ProjectTracker(ctx, {
+      engine,
+      files,
+      node,
+      records,
+      definitions,
+      projectRecords,
+      reports,
+      scan: createScanner(core.jobs),
+      notifications: core.notifications,
+      sharesEngine,
+    });
     const deps: ProjectMoveDeps = {
-      node: core.node,
-      engine: core.engine,
-      files: new ManifestFiles(paths.view(path.join(paths.state, MANIFESTS_DIRECTORY))),
-      records: core.records,
+      node,
+      engine,
+      files,
+      definitions,
+      tracker,
+      records,
       liveness: core.liveness,
       operations: core.operations,
       events: core.events,
@@ -46,23 +95,71 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       restoreVolume: (_caller, id, name) => core.restoreVolume(id, name),
       renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
       hosts: connectHosts(ctx, core),
-      link: core.link,
+      link,
       syncOnHost: (hostPath) => syncOnHost(paths.view, hostPath),
       denyVolumeOnce: core.denyVolumeOnce,
-      sharesEngine: config.clusterApi,
+      sharesEngine,
       moves: apiOf(movesPlugin),
       settleMs: SETTLE_MS,
     };
     const projects = new ProjectService(deps);
     const projectMoves = new ProjectMoves(deps, projects.locks);
-    projectMoves.serve(ctx, core.link);
+    projectMoves.serve(ctx, link);
+    const inspection = {
+      engine,
+      files,
+      hosts: deps.hosts,
+      node,
+      records,
+      sharesEngine,
+      tracker,
+      projectRecords,
+      reports,
+    };
+    const checkRoutineSpace = async (caller: Ctx, name: string) => {
+      const volume = await requireVolume(caller, core, { name });
+      await link.request(caller, runningController(core, volume), checkRoutineSpaceRoute, keyOf(volume));
+    };
+    const follow = () =>
+      Promise.resolve().then(() => {
+        tracker.check();
+      });
     return {
-      api: { projects, sending: deps },
+      api: { projects, sending: deps, definitions, disk, tracker, reports, forwarding },
       kinds: [...projects.kinds, ...projectMoves.kinds],
-      routes: projectRoutes({ ctx, projects, projectMoves }),
+      routes: [
+        ...forwarding.share(projectRoutes({ ctx, projects, projectMoves, definitions, disk, inspection })),
+        ...projectHostRoutes({ ctx, forwarding, inspection }),
+      ],
+      schedules: [new ProjectSnapshotSchedules({ projects, reports, tracker, checkRoutineSpace })],
+      tasks: [{ name: 'projects', pace: 'repairs', run: follow }],
+      onDockerEvent(item) {
+        tracker.onEvent(item);
+      },
     };
   },
 };
+
+const readFilesShape = configurationShape.pick({ source: true, files: true, contents: true });
+
+/** Returns null if that host may not be asked, or is known to be down. */
+async function readOnOtherHost(
+  ctx: Ctx,
+  { config, liveness, records }: Core,
+  forwarding: Forwarding,
+  { home, request }: { readonly home: string; readonly request: ReadRequest },
+): Promise<ReadFiles | null> {
+  if (!config.clusterApi || !records.isOfCluster(home) || isUnavailable(liveness, home)) return null;
+  try {
+    return readFilesShape.parse(
+      await forwarding.call(ctx, home, { method: 'POST', path: '/v1/projects/read-files' }, request),
+    );
+  } catch (reason) {
+    // Its setting CLUSTER_API is off now.
+    if (hasCode(reason, 'invalid_argument')) return null;
+    throw reason;
+  }
+}
 
 function connectHosts(ctx: Ctx, { cache, config, link, liveness, node, paths, records }: Core): ProjectHosts {
   const engineSocket = paths.view(config.dockerSocket);

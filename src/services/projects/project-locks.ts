@@ -30,9 +30,15 @@ export class ProjectLocks {
   readonly #deps: ProjectDeps;
   readonly #mutex = new KeyedMutex();
   readonly #awaited = new Set<string>();
+  readonly #kinds = [...KINDS];
 
   constructor(deps: ProjectDeps) {
     this.#deps = deps;
+  }
+
+  /** Counts the operations of a later service as changes of the project that their parameters name. */
+  include(kind: string): void {
+    this.#kinds.push(kind);
   }
 
   /** True while a request waits for the end of this operation. */
@@ -65,7 +71,7 @@ export class ProjectLocks {
 
   #changes(operation: OperationRecord, project: string): boolean {
     const { kind, node } = operation;
-    return KINDS.includes(kind) && node === this.#deps.node && projectOf(operation) === project;
+    return this.#kinds.includes(kind) && node === this.#deps.node && projectOf(operation) === project;
   }
 
   async #awaitEnd(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {

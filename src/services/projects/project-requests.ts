@@ -56,6 +56,12 @@ export interface ProjectView {
   readonly containers: readonly string[];
   /** From its containers; without any, from the last deployment. */
   readonly source: ComposeSource;
+  /** The ID of the node that has these paths. */
+  readonly home: string;
+  /** The paths that its containers mount read-only. */
+  readonly mounted: readonly string[];
+  /** Equal for containers with the same names, images and configurations. */
+  readonly version: string;
   /** The oldest is first. */
   readonly snapshots: readonly ProjectSnapshotView[];
   /** The names of snapshots whose manifest cannot be read. */
@@ -63,9 +69,16 @@ export interface ProjectView {
 }
 
 /** A project snapshot. It has no secrets. */
-export interface ProjectSnapshotView extends Pick<Manifest, 'name' | 'kind' | 'createdAt' | 'notes'> {
+export interface ProjectSnapshotView extends Pick<
+  Manifest,
+  'name' | 'kind' | 'sequence' | 'createdAt' | 'notes'
+> {
   readonly volumes: readonly string[];
   readonly images: readonly string[];
+  /** As in `ProjectView`. */
+  readonly version: string;
+  /** The places to which its containers write, and that keep their newer data in a rollback. */
+  readonly leftBehind: readonly string[];
   /** The paths of the host that its containers mount. */
   readonly boundPaths: readonly string[];
   /** The paths that a rollback may write or delete. */
@@ -102,8 +115,10 @@ export interface ProjectProblem {
 export interface ProjectSnapshotRequest {
   readonly project: string;
   readonly name?: string | undefined;
-  /** The files as they are now. */
-  readonly configuration: Configuration;
+  /** The files as they are now. Without it, the snapshot has those of the stored definition. */
+  readonly configuration?: Configuration | undefined;
+  /** Only for a schedule. */
+  readonly periods?: readonly string[] | undefined;
   readonly maxHoldMs?: number | undefined;
 }
 
@@ -212,7 +227,7 @@ export interface ProjectMoveRequest {
   readonly node: string;
   /** Accepts that local volumes and directories stay behind. */
   readonly force: boolean;
-  /** The files as they are now, if the command runs on the host of the project. */
+  /** The files as they are now. Without it, the move takes those of the stored definition. */
   readonly configuration?: Configuration | undefined;
 }
 

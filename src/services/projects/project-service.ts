@@ -9,7 +9,16 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { OperationKind } from '../../operations/operation.js';
-import { areSameServices, bestDescription, changedServices } from './comparison.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import {
+  areSameServices,
+  bestDescription,
+  changedServices,
+  differingFiles,
+  isProvenBy,
+  versionOf,
+} from './comparison.js';
+import { readOnlyPathsOf } from './places/places.js';
 import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
@@ -23,6 +32,7 @@ import {
 import { recordDeployment, releaseImages } from './kept-images.js';
 import {
   type Configuration,
+  type Definition,
   type Deployment,
   imagesOf,
   isProjectName,
@@ -32,7 +42,7 @@ import {
   type ProjectObjects,
   type SavedVolume,
 } from './manifest.js';
-import { observeContainers, observeProject, withImages } from './observation.js';
+import { observeContainers, observeProject, rejectIfJustUpdated, withImages } from './observation.js';
 import type {
   BegunRollback,
   BegunSnapshot,
@@ -121,18 +131,36 @@ export class ProjectService implements ProjectRequests {
   }
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
-    const { files } = this.#deps;
-    const { containers, source } = await observeContainers(ctx, this.#deps, parseProjectName(project));
+    const { files, node } = this.#deps;
+    const observed = await observeContainers(ctx, this.#deps, parseProjectName(project));
+    const { containers } = observed;
     const { manifests, damaged } = await files.list(project);
     const snapshots = manifests.filter(({ state }) => state === 'complete');
-    const last = (await files.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    const stored = await files.findDefinition(project);
+    const lastContainers = containers.length > 0 ? containers : (stored?.containers ?? []);
+    const last = stored?.deployment ?? (await files.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    const { source, home = node } = observed.source.files.length === 0 && last ? last : observed;
     return {
       name: project,
       containers: containers.map(({ name }) => name),
-      source: source.files.length === 0 && last ? last.source : source,
+      source,
+      home: (await this.#replacesHome(ctx, home, stored)) ? node : home,
+      mounted: readOnlyPathsOf(lastContainers),
+      version: versionOf(lastContainers),
       snapshots: snapshots.map(viewOf),
       damaged,
     };
+  }
+
+  /** True if the home is gone, or if it is down and a move or a failover has put copies of its files here. */
+  async #replacesHome(ctx: Ctx, home: string, stored: Definition | null): Promise<boolean> {
+    const { definitions, liveness, node, records } = this.#deps;
+    if (home === node || !records.isOfCluster(home)) return true;
+    if (stored === null || !isUnavailable(liveness, home)) return false;
+    const { files, source } = stored.deployment;
+    const here = await definitions.readHere(ctx, { source, mounted: [], more: [] });
+    const firstOf = (all: typeof files) => all.find(({ path }) => path === source.files[0])?.copy?.base64;
+    return firstOf(files) !== undefined && firstOf(files) === firstOf(here.files);
   }
 
   async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
@@ -142,19 +170,18 @@ export class ProjectService implements ProjectRequests {
 
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
     const deps = this.#deps;
-    const { project, name, configuration, maxHoldMs } = request;
+    const { project, name, configuration, periods, maxHoldMs } = request;
     return this.#locks.run(ctx, project, async () => {
       if (name !== undefined) parseSnapshotName(name);
-      const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
-      if (objects.containers.length + objects.volumes.length === 0) throw missingProjectError(project);
-      const onDisk = await withImages(ctx, deps, configuration);
-      const deployment = bestDescription(
-        [onDisk, ...(await deps.files.deployments(project))],
-        objects.containers,
-      );
-      const draft = await saveDraft(ctx, deps, { project, kind: 'manual', name, objects, deployment });
+      const deployment = await this.#findDeployment(ctx, project, configuration);
+      const objects = await observeProject(ctx, deps, project, { declared: deployment?.volumes ?? [] });
+      if (deployment === null || objects.containers.length + objects.volumes.length === 0)
+        throw missingProjectError(project);
+      if (periods) await rejectIfJustUpdated(ctx, deps, project);
+      const kind = periods ? 'schedule' : 'manual';
+      const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
       // The user has changed the project since the interrupted rollback, so it is no longer reported.
-      if ((await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
+      if (kind === 'manual' && (await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
         await deps.files.deleteInterruptedRollback(project);
       return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
     });
@@ -186,7 +213,9 @@ export class ProjectService implements ProjectRequests {
       const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
       const holdMs = await checkHold(ctx, deps, { volumes, cost, stopped, maxHoldMs });
       await requireRoom(ctx, deps, request, volumes);
-      const deployment = bestDescription([last, ...older, next], containers);
+      const best = bestDescription([last, ...older, next], containers);
+      const isKnown = earlier.length > 0 && isProvenBy(best, containers);
+      const deployment = isKnown ? best : ((await this.#storedUnlessSame(ctx, project, best)) ?? best);
       const kept = withRunning(objects, dependants);
       const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects: kept, deployment, next });
       const how = { stop: stopped.map(({ id }) => id), keep, maxHoldMs };
@@ -247,6 +276,45 @@ export class ProjectService implements ProjectRequests {
       await deps.files.delete(project, snapshot);
       await releaseImages(ctx, deps, project);
     });
+  }
+
+  /**
+   * Returns the files from which Compose has created the containers. The user may have edited or deleted them
+   * since.
+   * @param onDisk the files as they are now
+   */
+  async #findDeployment(
+    ctx: Ctx,
+    project: string,
+    onDisk: Configuration | undefined,
+  ): Promise<Deployment | null> {
+    const deps = this.#deps;
+    const { containers } = await observeContainers(ctx, deps, project);
+    const candidates =
+      onDisk && ([await withImages(ctx, deps, onDisk), ...(await deps.files.deployments(project))] as const);
+    const best = candidates && bestDescription(candidates, containers);
+    return best && isProvenBy(best, containers) ? best : this.#storedUnlessSame(ctx, project, best);
+  }
+
+  /**
+   * Returns the files of the stored definition. If `best` has the same, it counts: it also has their meaning.
+   */
+  async #storedUnlessSame(
+    ctx: Ctx,
+    project: string,
+    best: Deployment | undefined,
+  ): Promise<Deployment | null> {
+    const deps = this.#deps;
+    const stored = await deps.definitions.capture(ctx, project);
+    if (stored === null) return best ?? null;
+    // A container reads a mounted file at any time, so its present content counts.
+    const { files } = (await deps.definitions.withPresentFiles(ctx, stored)).deployment;
+    const deployed = stored.deployment.files.filter(({ mount }) => mount === undefined);
+    const mounted = files.filter(
+      ({ mount, path }) => mount !== undefined && !deployed.some((one) => one.path === path),
+    );
+    const isEdited = best === undefined || differingFiles(deployed, best.files).length > 0;
+    return isEdited ? { ...stored.deployment, files: [...deployed, ...mounted] } : best;
   }
 
   async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
@@ -310,7 +378,9 @@ export class ProjectService implements ProjectRequests {
    * old containers with data that is migrated already, and a rollback would choose it.
    */
   async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
-    const newest = (await this.#deps.files.list(project)).manifests.at(-1);
+    const newest = (await this.#deps.files.list(project)).manifests.findLast(
+      ({ kind }) => kind !== 'schedule',
+    );
     if (newest?.kind !== 'update' || last === undefined) return false;
     const ageMs = Date.now() - Date.parse(newest.createdAt);
     return ageMs >= 0 && ageMs < SAME_UPDATE_MS && areSameServices(next, last);
@@ -364,13 +434,16 @@ export class ProjectService implements ProjectRequests {
 }
 
 function viewOf(manifest: Manifest): ProjectSnapshotView {
-  const { name, kind, createdAt, notes, containers, deployment } = manifest;
+  const { name, kind, sequence, createdAt, notes, leftBehind = [], containers, deployment } = manifest;
   const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
   return {
     name,
     kind,
+    sequence,
     createdAt,
     notes,
+    leftBehind,
+    version: versionOf(containers),
     volumes: ownVolumeNames(manifest),
     images: [...new Set(images.map(({ reference }) => reference))],
     boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],

@@ -1,5 +1,5 @@
 /**
- * Decides which of the snapshots that the provider service has taken are deleted because of their number. The
+ * Decides which snapshots of the provider service and of a schedule are deleted because of their number. The
  * user's own snapshots, and those that rollbacks have kept, are never deleted here.
  */
 import type { Ctx } from '../../context.js';
@@ -7,6 +7,7 @@ import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
 import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
 import { few } from '../../lib/text.js';
+import { expiredCopies, type Schedule } from '../../lib/time-schedule.js';
 import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
@@ -49,6 +50,22 @@ export async function removeOldUpdates(
     else notes.push(`snapshot ${manifest.name} stays until you remove it, because ${reason}`);
   }
   return notes;
+}
+
+/**
+ * Removes the scheduled snapshots beyond the numbers of their schedule. The newest usable one stays, and so
+ * do those that are irreplaceable.
+ * @throws as `removeOldUpdates`
+ */
+export async function removeExpired(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  schedule: Schedule,
+): Promise<void> {
+  const { all, irreplaceable, usable } = await classifyAutomatic(ctx, deps, project, 'schedule');
+  for (const manifest of expiredCopies(schedule, all))
+    if (manifest !== usable.at(-1) && !irreplaceable.has(manifest)) await removeSnapshot(ctx, deps, manifest);
 }
 
 /**
@@ -152,9 +169,14 @@ function beyondNumber({ all, usable }: Automatic, keep: number): Manifest[] {
   return all.slice(0, -keep).filter((one) => !spared.includes(one));
 }
 
-async function classifyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): Promise<Automatic> {
+async function classifyAutomatic(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  wanted: Manifest['kind'] = 'update',
+): Promise<Automatic> {
   const { manifests } = await deps.files.list(project);
-  const all = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
+  const all = manifests.filter(({ kind, state }) => kind === wanted && state === 'complete');
   const check = new UsabilityCheck(ctx, deps);
   const usable: Manifest[] = [];
   for (const manifest of all) if ((await check.of(manifest)).usable === 'yes') usable.push(manifest);

@@ -4,6 +4,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import { mountsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { DeletedVolume } from '../../volumes/records/trash-records.js';
@@ -46,7 +47,7 @@ export class UsabilityCheck {
     ]);
     const textsOf = (is: VolumeState['is']) =>
       volumes.flatMap((state) => (state.is === is && 'text' in state ? state.text : []));
-    const obstacles = [...textsOf('obstacle'), ...missing];
+    const obstacles = [...textsOf('obstacle'), ...missing, ...(await this.#convertedSince(manifest))];
     const unknown = textsOf('unknown');
     // They say where the data is, which matters only if no rollback is possible.
     const details = obstacles.length > 0 ? textsOf('detail') : [];
@@ -66,6 +67,18 @@ export class UsabilityCheck {
     const answer = this.#snapshots.get(volume) ?? this.#deps.snapshots.list(this.#limited, volume);
     this.#snapshots.set(volume, answer);
     return answer;
+  }
+
+  /** Its containers would start on the original, which has the data of the day of the conversion. */
+  async #convertedSince({ containers, project, volumes }: Manifest): Promise<string[]> {
+    const { protection } = (await this.#deps.files.findState(project)) ?? {};
+    const mounted = containers.flatMap(({ spec }) => mountsOf(spec)).map(({ source }) => source);
+    return (protection?.conversions ?? [])
+      .filter(
+        ({ from, source, volume }) =>
+          from !== 'local volume' && mounted.includes(source) && !volumes.some(({ name }) => name === volume),
+      )
+      .map(({ volume }) => `it is from before "project protect" has moved data into volume ${volume}`);
   }
 
   async #missingInEngine(manifest: Manifest): Promise<string[]> {

@@ -78,7 +78,9 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
   afterAll(() => host.close());
 
   it('is rolled back although a prune takes all that it can', async () => {
-    const result = await meanwhile('docker openebs project rollback shop good', () => shop.run(PRUNE_ALL));
+    const result = await meanwhile('docker openebs project rollback shop good --yes', () =>
+      shop.run(PRUNE_ALL),
+    );
     expect(result).toMatchObject({ code: 0 });
     expect(await stateOfDb()).toBe('true always');
     expect(await inDb('cat /data/word /cache/word')).toBe('old\nkept');

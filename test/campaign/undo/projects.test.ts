@@ -136,8 +136,7 @@ it.for(['1', '2.40.1', '5.5.1'])(
     await writeData('old');
     const before = await inspectAll();
     const said = await shop.run('docker openebs project snapshot shop good --yes');
-    expect(said).toContain(`not kept: bind mount ${shop.directory}/conf of service db`);
-    expect(said).toContain('(anonymous) of the driver local');
+    expect(said).toContain('not kept: the anonymous volume of db:/anonymous');
     // The variable of the shell is in no file.
     if (version !== '1')
       expect(said.match(/(?<=do not describe the containers of service )\w+/g)).toEqual(['db']);
@@ -153,13 +152,13 @@ it.for(['1', '2.40.1', '5.5.1'])(
     const after = await inspectAll();
 
     await shop.run('mv conf moved');
-    expect((await shop.try('docker openebs project rollback shop')).stdout).toContain(
+    expect((await shop.try('docker openebs project rollback shop --yes')).stdout).toContain(
       '/conf, which no longer exists',
     );
     await shop.run('mv moved conf');
 
     const [, undo = ''] =
-      /to return to it: (.*)/.exec(await shop.run('docker openebs project rollback shop')) ?? [];
+      /to return to it: (.*)/.exec(await shop.run('docker openebs project rollback shop --yes')) ?? [];
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     expect(shop.read('.env')).toBe('WORD=old\n');
@@ -171,14 +170,14 @@ it.for(['1', '2.40.1', '5.5.1'])(
     await shop.run(`${compose} up -d`);
     expect(await shop.containers()).toBe(containers);
 
-    await shop.run(undo);
+    await shop.run(`${undo} --yes`);
     expect(await inspectAll()).toEqual(after);
     expect(await readData()).toBe('new new');
     expect(shop.read('.env')).toBe('WORD=new\n');
 
     await shop.run(`${compose} down -v`);
     rmSync(join(shop.directory, 'docker-compose.yml'));
-    await shop.run('docker openebs project rollback shop good');
+    await shop.run('docker openebs project rollback shop good --yes');
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     const again = await shop.containers();
@@ -214,7 +213,7 @@ it.for(['2.40.1', '5.5.1'])(
       /after shop-db-1, shop-web-1 stopped for the update[^]*took snapshot before-update-/,
     );
     await writeData('new');
-    await shop.run('docker openebs project rollback shop');
+    await shop.run('docker openebs project rollback shop --yes');
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     expect(shop.read('db.env')).toBe('PASSWORD=top-secret\n');
@@ -227,7 +226,7 @@ it.for(['2.40.1', '5.5.1'])(
     shop.write('.env', 'WORD=third\n');
     expect(await shop.run(up)).toContain('took snapshot');
     await writeData('third');
-    expect(await shop.run('docker openebs project rollback shop')).toContain(
+    expect(await shop.run('docker openebs project rollback shop --yes')).toContain(
       '"docker compose up -d" creates them',
     );
     await shop.run(up);
@@ -258,7 +257,7 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
     await shop.run('docker-compose up -d');
     await writeData('new');
   };
-  const rollBack = () => shop.run('docker openebs project rollback shop');
+  const rollBack = () => shop.run('docker openebs project rollback shop --yes');
 
   for (const point of ['after child has begun', 'after a container was recreated'] as const) {
     await update();
@@ -269,7 +268,7 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   }
 
   await update();
-  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop']);
+  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop', '--yes']);
   await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
   await command.stop();
   await rollBack();

@@ -14,29 +14,38 @@ const snapshot = text('SNAPSHOT', async (admin) => {
 
 /** Explains the table of `project ls PROJECT` in the help. */
 export const ABOUT_SNAPSHOT_LIST =
-  'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
+  'KIND is manual, schedule, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
   'USABLE says whether the images and the data of a snapshot still exist.';
 
 export const projectCommands: readonly Command[] = [
+  {
+    name: 'project inspect',
+    summary: 'Show each place where a Compose project keeps data, and what protects it',
+    details: 'A gap is data that no backup brings back. "docker openebs project protect" closes most gaps.',
+    arguments: [{ type: projectName }],
+    load: async () => (await import('./inspect.js')).inspectProject,
+  },
   withOptions({
     name: 'project snapshot',
     summary: 'Take a snapshot of a Compose project',
     details:
       'Keeps the openebs volumes of the project at one point in time, its images, the configuration of its containers, its\n' +
-      'Compose files and .env. Names what it cannot keep. Run it on the host of the project, before you edit the files.',
+      'Compose files and .env. Names what it cannot keep. For a project on another host, both need CLUSTER_API=on.',
     arguments: [{ type: projectName }, { type: text('NAME'), isOptional: true }],
     options: { yes: flag('Do not ask, however long writers will wait', 'y') },
     load: async () => (await import('./snapshots.js')).snapshotProject,
   }),
-  {
+  withOptions({
     name: 'project rollback',
     summary: 'Take a Compose project back to a snapshot',
     details:
       'Restores data, images, containers and files, and starts what ran before. It needs no registry. It keeps the newer state\n' +
-      'as a snapshot, so you can undo the rollback. By default, SNAPSHOT is the newest one that no rollback has made.',
+      'as a snapshot, so you can undo the rollback. By default, SNAPSHOT is the newest one that no rollback has made. For a\n' +
+      'day after an update, scheduled snapshots of the updated project do not count.',
     arguments: [{ type: projectName }, { type: snapshot, isOptional: true }],
+    options: { yes: flag('Do not ask if directories or local volumes keep their newer data', 'y') },
     load: async () => (await import('./snapshots.js')).rollBackProject,
-  },
+  }),
   withOptions({
     name: 'project move',
     summary: 'Move a Compose project to another host',

@@ -7,19 +7,10 @@ import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
 import type { Configuration, Service } from '../manifest.js';
-import { readFiles } from './project-files.js';
-
-/** The names that Compose looks for without `--file`, in its order. */
-export const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
-/** Without `--file`, Compose also reads the first of these. */
-export const OVERRIDE_FILES = [
-  'compose.override.yml',
-  'compose.override.yaml',
-  'docker-compose.override.yml',
-  'docker-compose.override.yaml',
-];
+import type { OpenProject } from './open-project.js';
 
 const COMPOSE_TIMEOUT_MS = 60_000;
+const READ_TIMEOUT_MS = 120_000;
 
 /** A project, and how to ask Compose about it. */
 export interface ComposeProject {
@@ -29,6 +20,9 @@ export interface ComposeProject {
   readonly program: readonly string[];
 }
 
+/** The host that has the files of a project. */
+export type Home = Pick<OpenProject, 'home' | 'isHomeHere'>;
+
 /** A configuration, with what only the provider service needs. */
 export interface ReadConfiguration {
   readonly configuration: Configuration;
@@ -36,59 +30,49 @@ export interface ReadConfiguration {
   readonly model: JsonObject;
 }
 
+/** Returns how to ask Compose about a project. */
+export function toComposeProject({ view: { name, source } }: Pick<OpenProject, 'view'>): ComposeProject {
+  return { name, source, program: ['docker', 'compose'] };
+}
+
 /**
- * Reads the files of a project, and asks Compose for their meaning.
- * @param moreFiles paths that are read in any case
+ * Lets the plugin read the files of a project, and asks Compose for their meaning if they are on this host.
+ * @param mounted the paths that its containers mount read-only
+ * @param more paths that are read in any case
  */
 export async function readConfiguration(
+  { home, isHomeHere }: Home,
   project: ComposeProject,
-  moreFiles: readonly string[] = [],
+  mounted: readonly string[],
+  more: readonly string[] = [],
 ): Promise<ReadConfiguration> {
   const { source } = project;
-  const named = await readFiles(source.files);
-  // Compose may have run on another machine, or in a container.
-  if (named.length === 0 || named.some(({ copy }) => copy === null)) {
-    const found = named.flatMap((file) => (file.copy === null ? [] : file.path));
-    const files = moreFiles.length === 0 ? [] : await readFiles([...found, ...moreFiles]);
-    return { configuration: { source, files, services: null, volumes: [] }, model: {} };
-  }
-  const [model, unresolved] = await Promise.all([
-    readModel(project, []),
-    readModel(project, ['--no-interpolate']),
+  const [read, model] = await Promise.all([
+    home.post('/v1/projects/read-files', { source, mounted, more }, READ_TIMEOUT_MS),
+    isHomeHere && source.files.length > 0 ? readModel(project) : asObject({}),
   ]);
-  const paths = [...source.files, ...filesReadByDefault(source), ...envFilesOf(unresolved), ...moreFiles];
   const volumes = Object.values(asObject(model['volumes'])).map((volume) => asText(asObject(volume)['name']));
-  const configuration = {
-    source,
-    files: await readFiles(paths),
-    services: await servicesOf(project, model),
-    volumes,
-  };
-  return { configuration, model };
+  return { configuration: { ...read, services: await servicesOf(project, model), volumes }, model };
 }
 
-/** Also those that do not exist: a rollback deletes them if the update has added them. */
-function filesReadByDefault({ directory, files: [first = ''], envFiles }: ComposeSource): string[] {
-  const inDirectory = (name: string) => path.join(directory, name);
-  const isDefault = DEFAULT_FILES.map(inDirectory).includes(first);
-  const composeFiles = isDefault ? [...DEFAULT_FILES, ...OVERRIDE_FILES].map(inDirectory) : [];
-  return [...composeFiles, ...(envFiles.length > 0 ? envFiles : [inDirectory('.env')])];
-}
-
-/** Only the model with unresolved variables still names these files. */
-function envFilesOf(model: JsonObject): string[] {
-  const services = Object.values(asObject(model['services'])).map(asObject);
-  const files = services.flatMap((service) => asList(service['env_file']));
-  return files
-    .map((file) => asText(asObject(file)['path'] ?? file))
-    .filter((file) => path.isAbsolute(file) && !file.includes('$'));
+/**
+ * Returns the volumes of each service as Compose understands them with one more file. Null if Compose is
+ * missing, or rejects the files.
+ */
+export async function readModelWith(project: ComposeProject, text: string): Promise<JsonObject | null> {
+  const { files, envFiles } = project.source;
+  const paths = [...files, '-']
+    .map((file) => `--file=${file}`)
+    .concat(envFiles.map((file) => `--env-file=${file}`));
+  const output = await askCompose(project, [...paths, 'config', '--format=json'], text);
+  return output === null ? null : asObject(parseJson(output));
 }
 
 /** Returns the project as Compose understands it, with the services of all profiles if these can be read. */
-async function readModel(project: ComposeProject, options: readonly string[]): Promise<JsonObject> {
+export async function readModel(project: ComposeProject): Promise<JsonObject> {
   const { files, envFiles } = project.source;
   const paths = [...files.map((file) => `--file=${file}`), ...envFiles.map((file) => `--env-file=${file}`)];
-  const command = [...paths, 'config', '--format=json', ...options];
+  const command = [...paths, 'config', '--format=json'];
   const text =
     (await askCompose(project, ['--profile=*', ...command])) ?? (await askCompose(project, command));
   return asObject(parseJson(text ?? ''));

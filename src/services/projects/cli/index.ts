@@ -6,5 +6,6 @@ export const cli: CliExtension = {
   commands: [{ section: 'Undo', before: 'snapshot create', commands: projectCommands }],
   hiddenCommands: { compose: async () => (await import('./provider.js')).answerCompose },
   eventTypes: ['project'],
+  taskNames: { projects: 'definitions of Compose projects' },
   readStatus,
 };

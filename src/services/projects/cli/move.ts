@@ -3,8 +3,9 @@ import type { InputOf } from '../../../admin/contract.js';
 import { Failure, type Run } from '../../../cli/command.js';
 import { askNodes, findNode, namesOfNodes } from '../../../cli/nodes.js';
 import { followMove } from '../../../cli/operations.js';
-import { CHANGE_TIMEOUT_MS, toComposeProject } from './snapshots.js';
-import { readConfiguration } from './configuration.js';
+import { readConfiguration, toComposeProject } from './configuration.js';
+import { openProject } from './open-project.js';
+import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
 export interface ProjectMoveOptions {
   readonly force: boolean;
@@ -20,8 +21,13 @@ export const moveProject: Run<ProjectMoveOptions> = async (
   const node = findNode(nodes, name);
   if (node instanceof Failure) throw node;
   const host = namesOfNodes(nodes)(node.id);
-  const view = await admin.get('/v1/projects/:name', { name: project });
-  const read = view.containers.length > 0 ? await readConfiguration(toComposeProject(view)) : undefined;
+  // The plugin finds the host of the project itself, also in the middle of a move.
+  const open = await openProject(context, project, true);
+  const { containers, mounted } = open.view;
+  const read =
+    containers.length > 0 && open.isHomeHere
+      ? await readConfiguration(open, toComposeProject(open), mounted)
+      : undefined;
   const request: InputOf<'POST', '/v1/projects/moves'> = {
     project,
     node: node.id,

@@ -1,7 +1,4 @@
-/**
- * Reads and restores the files of a Compose project. The command does that, because the plugin does not see
- * the directories of users.
- */
+/** Restores the files of a Compose project, on this host or through the plugin on the one that has them. */
 import { constants, type Stats } from 'node:fs';
 import {
   type FileHandle,
@@ -17,27 +14,15 @@ import {
 import path from 'node:path';
 import { type FileRights, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import type { SavedFile } from '../manifest.js';
+import type { AdminClient } from '../../../cli/clients.js';
 import { exitCodes, Failure } from '../../../cli/command.js';
 
-/** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
+/** No snapshot has a larger file. */
 const MAX_BYTES = 2 * 2 ** 20;
+const WRITE_TIMEOUT_MS = 120_000;
 
-/**
- * Reads files, each once. A file that does not exist has no copy.
- * @throws Failure if one cannot be read, or if they are too large
- */
-export async function readFiles(paths: readonly string[]): Promise<SavedFile[]> {
-  const files: SavedFile[] = [];
-  let leftBytes = MAX_BYTES;
-  for (const file of new Set(paths)) {
-    const saved = await readFile(file, leftBytes).catch(explain(`cannot keep ${file}`));
-    leftBytes -= Buffer.byteLength(saved.copy?.base64 ?? '', 'base64');
-    files.push(saved);
-  }
-  return files;
-}
-
-async function readFile(file: string, maxBytes: number): Promise<SavedFile> {
+/** Reads a file of this host as the plugin does. One that does not exist has no copy. */
+export async function readFile(file: string, maxBytes: number): Promise<SavedFile> {
   const copy = await unlessMissing(realpath(file).then((found) => readCopy(found, maxBytes)));
   return { path: file, realPath: await placeOf(file, copy), copy };
 }
@@ -81,17 +66,36 @@ export interface RestoredFiles {
  * Gives each file its former content, owner and mode, and deletes those that did not exist. It continues
  * after a failure.
  */
-export async function restoreFiles(files: readonly SavedFile[]): Promise<RestoredFiles> {
+export async function restoreFiles(
+  files: readonly SavedFile[],
+  restoreOne = restore,
+): Promise<RestoredFiles> {
   const changed: string[] = [];
   const problems: string[] = [];
   for (const file of files) {
     try {
-      if (await restore(file)) changed.push(file.path);
+      if (await restoreOne(file)) changed.push(file.path);
     } catch (reason) {
       problems.push(`cannot restore ${file.path}: ${(reason as Error).message}`);
     }
   }
   return { changed, problems };
+}
+
+/** Like `restoreFiles`, on another host. */
+export async function restoreFilesOn(home: AdminClient, files: readonly SavedFile[]): Promise<RestoredFiles> {
+  const request = {
+    source: { directory: '', files: [], envFiles: [] },
+    mounted: [],
+    more: files.map((file) => file.path),
+  };
+  const present = await home.post('/v1/projects/read-files', request, WRITE_TIMEOUT_MS);
+  return restoreFiles(files, async (file) => {
+    const now = present.files.find((one) => one.path === file.path);
+    if (now && now.copy?.base64 === file.copy?.base64) return false;
+    await home.post('/v1/projects/write-file', { file }, WRITE_TIMEOUT_MS);
+    return true;
+  });
 }
 
 /**
@@ -152,10 +156,4 @@ function changedLinkError(realPath: string): Failure {
 export async function wouldBeRealPath(file: string): Promise<string> {
   const found = await unlessMissing(realpath(file));
   return found ?? path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
-}
-
-function explain(what: string): (reason: unknown) => never {
-  return (reason) => {
-    throw new Failure(exitCodes.failed, `${what}: ${(reason as Error).message}`, { cause: reason });
-  };
 }

@@ -21,7 +21,8 @@ import {
 } from '../../../cli/command.js';
 import { followOperation } from '../../../cli/operations.js';
 import { plainLines, size, span } from '../../../cli/output/table.js';
-import { CHANGE_TIMEOUT_MS, describeProject, OPERATION_TIMEOUT_MS } from './snapshots.js';
+import { openProject } from './open-project.js';
+import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { type ComposeCall, findCompose, readComposeCall } from './compose-call.js';
 import { readConfiguration } from './configuration.js';
 
@@ -143,12 +144,15 @@ async function prepareUpdate(
   { project, service, keep, maxHoldMs, caller }: Update,
 ): Promise<void> {
   requireRoot(context, service);
-  const view = await describeProject(context, project);
-  const { configuration, model } = await readConfiguration({
+  // With the engine of one host, Compose starts a project there even if another host has one with that name.
+  const { admin, view } = await openProject(context, project, context.usesAllHosts !== true);
+  const compose = {
     name: project,
     source: caller?.source ?? view.source,
     program: caller ? [caller.program] : ['docker', 'compose'],
-  });
+  };
+  const home = { home: context.admin, isHomeHere: true };
+  const { configuration, model } = await readConfiguration(home, compose, view.mounted);
   const request: InputOf<'POST', '/v1/projects/updates'> = {
     project,
     configuration,
@@ -157,7 +161,7 @@ async function prepareUpdate(
     keep,
     maxHoldMs,
   };
-  const prepared = await context.admin.post('/v1/projects/updates', request, CHANGE_TIMEOUT_MS);
+  const prepared = await admin.post('/v1/projects/updates', request, CHANGE_TIMEOUT_MS);
   if ('skipped' in prepared) context.printError(`no snapshot needed: ${prepared.skipped}`);
   else await awaitSnapshot(context, project, prepared);
   const unprotected = servicesBeside(model, service);

@@ -1,10 +1,10 @@
 /** The commands that take, list, restore and remove the snapshots of Compose projects. */
 import { existsSync } from 'node:fs';
 import type { InputOf } from '../../../admin/contract.js';
-import { PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { asList, asObject, asText } from '../../../lib/json.js';
+
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
+import { isWithin } from '../definition/file-names.js';
 import type {
   BegunRollback,
   ListedProject,
@@ -24,8 +24,11 @@ import { forEachName, notFound } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { span, table } from '../../../cli/output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
-import { type ComposeProject, readConfiguration } from './configuration.js';
-import { type RestoredFiles, restoreFiles } from './project-files.js';
+import { requireConsent } from '../../../cli/consent.js';
+import { getIfAnswered } from '../../../cli/clients.js';
+import { readConfiguration, toComposeProject } from './configuration.js';
+import { type OpenProject, openProject } from './open-project.js';
+import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 
 /**
  * Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of
@@ -35,34 +38,14 @@ export const CHANGE_TIMEOUT_MS = 5 * 60_000;
 /** A copy of a large volume takes hours. */
 export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
 
-/**
- * Asks the plugin about a project.
- * @throws Failure if docker uses the engines of all hosts, and the project is on another one
- */
-export async function describeProject(
-  { admin, engine }: CommandContext,
-  project: string,
-): Promise<ProjectView> {
-  const view = await admin.get('/v1/projects/:name', { name: project });
-  if (view.containers.length > 0) return view;
-  const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
-  const listed = await engine.ask(`/containers/json?all=1&filters=${filters}`).catch(() => []);
-  const [host = ''] = asList(listed).map((one) => asText(asObject(asObject(one)['Labels'])['openebs.host']));
-  if (host === '') return view;
-  throw new Failure(exitCodes.failed, `project ${project} runs on host ${host}: run the command there`);
-}
-
-/** Returns how to ask Compose about a project. */
-export function toComposeProject({ name, source }: ProjectView): ComposeProject {
-  return { name, source, program: ['docker', 'compose'] };
-}
+/** For this time after an update, a rollback without a name undoes that update. */
+const RECENT_MS = 24 * 3_600_000;
 
 /** Runs `project snapshot`. The snapshot continues if the command is interrupted. */
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
-  const { admin } = context;
-  const { configuration } = await readConfiguration(
-    toComposeProject(await describeProject(context, project)),
-  );
+  const open = await openProject(context, project);
+  const { admin } = open;
+  const { configuration } = await readConfiguration(open, toComposeProject(open), open.view.mounted);
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
   const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, configuration, maxHoldMs };
@@ -75,29 +58,35 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
  * Runs `project rollback`. The plugin finishes the data and the containers without this command, but not the
  * files.
  */
-export const rollBackProject: Run = async ({ names: [project = '', name] }, context) => {
-  const view = await describeProject(context, project);
-  const snapshot = chooseSnapshot(view, name);
-  const [obstacle] = missingPaths(snapshot);
+export const rollBackProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
+  const open = await openProject(context, project);
+  const snapshot = chooseSnapshot(open.view, name);
+  const [obstacle] = open.isHere ? missingPaths(snapshot) : [];
   if (obstacle !== undefined)
     throw new Failure(
       exitCodes.failed,
       `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
     );
-  const { configuration } = await readConfiguration(toComposeProject(view), snapshot.files);
+  await confirmLeftBehind(context, project, snapshot, options);
+  const { configuration } = await readConfiguration(
+    open,
+    toComposeProject(open),
+    open.view.mounted,
+    snapshot.files,
+  );
   const request: InputOf<'POST', '/v1/projects/rollbacks'> = {
     project,
     snapshot: snapshot.name,
     configuration,
   };
-  const begun = await context.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
+  const begun = await open.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) context.printError(`${done}\n`);
   if (!begun.lacksOnlyFiles)
     context.printError(
-      `rolling ${project} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
+      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
     );
-  const { changed, problems, remark } = await finishRollback(context, project, begun);
+  const { changed, problems, remark } = await finishRollback(context, open, begun);
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
     unchangedVolumes,
@@ -121,19 +110,37 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   };
 };
 
+/** An older version of an application can fail on newer data, or damage it. */
+async function confirmLeftBehind(
+  context: CommandContext,
+  project: string,
+  { leftBehind, name }: ProjectSnapshotView,
+  options: YesOption,
+): Promise<void> {
+  if (leftBehind.length === 0) return;
+  context.printError(
+    `Snapshot ${name} does not have ${few(leftBehind, 20)}. The containers of the snapshot would start on the data that is there now.\n` +
+      `For later snapshots, "docker openebs project protect ${project}" turns such places into volumes, or leaves them out.\n`,
+  );
+  await requireConsent(context, options, {
+    question: 'Roll back without that data?',
+    outcome: 'nothing was rolled back',
+  });
+}
+
 /** Restores the files when the operation waits for them, and follows it to its end. */
 async function finishRollback(
   context: CommandContext,
-  project: string,
+  { admin, home, isHomeHere, view: { name: project } }: OpenProject,
   begun: BegunRollback,
 ): Promise<RestoredFiles & { readonly remark?: string }> {
   const { operation, handover, lastStep, lacksOnlyFiles } = begun;
   const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
   // A slow or repeated command can miss the handover.
   if (!lacksOnlyFiles) await follow(handover, lastStep);
-  const restored = await restoreFiles(begun.files);
+  const restored = await (isHomeHere ? restoreFiles(begun.files) : restoreFilesOn(home, begun.files));
   const isComplete = restored.problems.length === 0;
-  if (isComplete) await context.admin.post('/v1/projects/restored-files', { project, operation });
+  if (isComplete) await admin.post('/v1/projects/restored-files', { project, operation });
   if (lacksOnlyFiles) return restored;
   // If a file was not restored, the last step fails. The command then stops waiting before it, to report what
   // was done.
@@ -174,7 +181,7 @@ function notesOnContainers(
     notes.push(
       `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`,
     );
-  const mounted = changed.filter((file) => boundPaths.includes(file));
+  const mounted = changed.filter((file) => boundPaths.some((path) => isWithin(file, path)));
   if (lacksOnlyFiles && mounted.length > 0)
     notes.push(`containers still have the newer ${few(mounted)}: run "docker compose restart"`);
   return notes;
@@ -191,7 +198,9 @@ function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): stri
  * mount an empty directory, but only after the newer containers were removed.
  */
 function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
-  const missing = boundPaths.filter((path) => !files.includes(path) && !existsSync(path));
+  const missing = boundPaths.filter(
+    (path) => !files.some((file) => isWithin(file, path)) && !existsSync(path),
+  );
   return missing.length === 0
     ? []
     : [`its containers mount ${few(missing)}, which no longer exists: put it back`];
@@ -203,16 +212,35 @@ function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
 }
 
 /**
- * Without a name, skips the snapshots that rollbacks have taken, so that a repeated command picks the same
- * snapshot.
+ * Returns the snapshot for a rollback without a name: the newest one that no rollback has made. After a
+ * recent update, it skips the scheduled snapshots of the updated project. So a repeated command picks the
+ * same one.
  */
-function chooseSnapshot(
-  { name: project, snapshots, damaged }: ProjectView,
-  name?: string,
-): ProjectSnapshotView {
-  const found = snapshots.findLast((one) =>
-    name === undefined ? one.kind !== 'rollback' : one.name === name,
+export function defaultSnapshot(
+  { snapshots, version }: Pick<ProjectView, 'snapshots' | 'version'>,
+  nowMs: number,
+): ProjectSnapshotView | undefined {
+  const newest = snapshots.findLast(({ kind }) => kind !== 'rollback');
+  if (newest === undefined) return undefined;
+  const earlier = snapshots.slice(0, snapshots.indexOf(newest) + 1);
+  const updated = snapshots[earlier.length]?.version ?? version;
+  const before = earlier.findLast(
+    (one) =>
+      one.kind !== 'schedule' || one.version !== updated || nowMs - Date.parse(one.createdAt) > RECENT_MS,
   );
+  if (before === undefined || before.kind === 'rollback') return newest;
+  const ageMs = nowMs - Date.parse(before.createdAt);
+  // An update can fail after its migration, and before it replaces a container.
+  if (before.kind === 'update' && ageMs <= RECENT_MS) return before;
+  // A daily snapshot can be a day older than the update. If later ones have expired, so can any other one.
+  const isLast = earlier[earlier.indexOf(before) + 1]?.sequence === before.sequence + 1;
+  return before.version !== updated && (isLast || ageMs <= 2 * RECENT_MS) ? before : newest;
+}
+
+function chooseSnapshot(view: ProjectView, name?: string): ProjectSnapshotView {
+  const { name: project, snapshots, damaged } = view;
+  const found =
+    name === undefined ? defaultSnapshot(view, Date.now()) : snapshots.find((one) => one.name === name);
   // The damaged one may be the newest.
   const mayBeDamaged = name === undefined ? damaged.length > 0 : damaged.includes(name);
   if (mayBeDamaged)
@@ -224,7 +252,7 @@ function chooseSnapshot(
       name,
       snapshots.map((one) => one.name),
     );
-  const text = `project ${project} has no snapshot on this host to go back to: "docker openebs project ls" lists all`;
+  const text = `project ${project} has no snapshot to go back to: "docker openebs project ls" lists all`;
   throw new Failure(exitCodes.failed, text);
 }
 
@@ -236,13 +264,32 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
   const projects = await readProjects(context);
   const names = projects.map(({ name }) => name);
   if (project !== undefined) {
-    const view = projects.find(({ name }) => name === project);
+    const view = projects.find(({ name }) => name === project) ?? (await findElsewhere(context, project));
     if (!view) throw notFound('project', project, names);
     return listSnapshots(view, options);
   }
   const text = options.quiet ? lines(names) : table(projectHeads, projects.map(projectRow));
-  return { document: { projects }, items: projects, text };
+  return {
+    document: { projects },
+    items: projects,
+    text,
+    notes: options.quiet ? [] : await notesOnOtherHosts(context),
+  };
 };
+
+/** Only root may ask another host. */
+async function findElsewhere(context: CommandContext, project: string): Promise<ListedProject | undefined> {
+  if (!context.isRoot) return undefined;
+  const { admin, isHere } = await openProject(context, project);
+  return isHere ? undefined : (await admin.get('/v1/projects')).projects.find(({ name }) => name === project);
+}
+
+/** Names the projects of the other hosts that have an openebs volume, or are protected. */
+export async function notesOnOtherHosts({ admin }: CommandContext): Promise<string[]> {
+  const { host, projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
+  const others = projects.filter((one) => one.host !== host).map((one) => `${one.name} (${one.host})`);
+  return others.length === 0 ? [] : [`on other hosts: ${few(others.toSorted(), 50)}`];
+}
 
 /** Returns the projects of this host. */
 export async function readProjects({ admin }: CommandContext): Promise<ListedProject[]> {
@@ -296,10 +343,12 @@ function countSnapshots({ snapshots, damaged }: ListedProject): string {
   return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
 }
 
-export const removeProjectSnapshots: Run = ({ names: [project = '', ...names] }, { admin }) =>
-  forEachName(names, 'removed', (snapshot) =>
+export const removeProjectSnapshots: Run = async ({ names: [project = '', ...names] }, context) => {
+  const { admin } = await openProject(context, project);
+  return forEachName(names, 'removed', (snapshot) =>
     admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),
   );
+};
 
 function ageOf({ createdAt }: ProjectSnapshotView): string {
   return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;

@@ -1,6 +1,6 @@
 /**
- * Finds the Compose projects whose snapshot, rollback or move is in progress or has failed, and the snapshots
- * that cannot be used.
+ * Finds the gaps of Compose projects, those whose snapshot, rollback or move is in progress or has failed,
+ * and the snapshots that cannot be used.
  */
 import {
   type Documents,
@@ -10,14 +10,23 @@ import {
   type StatusSources,
   wrong,
 } from '../../../cli/status/finding.js';
+import { getIfAnswered } from '../../../cli/clients.js';
 import type { ProjectProblem } from '../project-requests.js';
 
 const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
-export async function readStatus({ documents, readSlow }: StatusSources): Promise<StatusPart> {
-  // The plugin lists the snapshots of volumes for this answer, also in Ceph.
-  const [known, answer] = await Promise.all([documents, readSlow('/v1/project-problems')]);
-  return { findings: [...projectFindings(known, answer?.problems ?? [])] };
+export async function readStatus({ admin, documents, readSlow }: StatusSources): Promise<StatusPart> {
+  const [known, answer, reported] = await Promise.all([
+    documents,
+    // The plugin lists the snapshots of volumes for this answer, also in Ceph.
+    readSlow('/v1/project-problems'),
+    getIfAnswered(admin, '/v1/project-reports'),
+  ]);
+  const broken = (reported?.projects ?? []).flatMap(({ gaps, host, name, problems }) => {
+    const object = host === reported?.host ? `project ${name}` : `project ${name} on host ${host}`;
+    return [...problems, ...gaps].map(({ todo, what }) => wrong(object, what, todo));
+  });
+  return { findings: [...broken, ...projectFindings(known, answer?.problems ?? [])] };
 }
 
 /**

@@ -361,5 +361,7 @@ async function handOverHistory(
   const deployments = (await deps.files.deployments(project)).map((one) => withSentImages(one, imageIds));
   await sendHistory(ctx, deps, { project, node }, { manifests: [], deployments });
   await forgetDeployments(ctx, deps, project);
+  // The tracker forgets a protected project only after the new host has adopted its protection.
+  if ((await deps.files.findState(project))?.protection === undefined) await deps.files.forget(project);
   await releaseImages(ctx, deps, project);
 }

@@ -7,7 +7,7 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { few } from '../../../lib/text.js';
 import type { LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import { type Configuration, parseProjectName } from '../manifest.js';
+import { parseProjectName } from '../manifest.js';
 import { observeContainers, observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
@@ -36,9 +36,6 @@ const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
   input: z.object({ project: z.string(), node: z.string(), force: z.boolean() }),
   output: z.object({ operation: z.string().nullable(), notes: z.array(z.string()) }),
 };
-
-/** The keys of a Compose file that name more files, or that make Compose write into containers. */
-const NEEDS_COMPOSE = /\b(env_file|secrets|configs)["']?\s*:/;
 
 export class ProjectMoves implements ProjectMoveRequests {
   /** The kinds of operations that the runner of this host needs. */
@@ -165,33 +162,13 @@ export class ProjectMoves implements ProjectMoveRequests {
         'invalid_argument',
         `the cluster has no host ${node}: "docker openebs node ls" lists all`,
       );
-    const configuration = request.configuration ?? (await this.#configurationByLabels(ctx, project));
-    const bundle = await packProject(ctx, deps, project, configuration);
-    if (bundle.containers.length === 0)
+    const configuration = request.configuration ?? (await deps.definitions.capture(ctx, project))?.deployment;
+    const bundle = configuration && (await packProject(ctx, deps, project, configuration));
+    if (bundle === undefined || bundle.containers.length === 0)
       throw new AppError(
         'not_found',
         `project ${project} no longer has containers on this host: repeat the command`,
       );
     return savePlan(deps, await makePlan(ctx, deps, bundle, request));
-  }
-
-  /**
-   * Only a command on this host can ask Compose to resolve the files. For most projects, the containers'
-   * labels are enough.
-   */
-  async #configurationByLabels(ctx: Ctx, project: string): Promise<Configuration> {
-    const { hosts, node, records } = this.#deps;
-    const { source } = await observeContainers(ctx, this.#deps, project);
-    for (const path of source.files) {
-      if ((await hosts.kindOf(ctx, node, path)) !== 'file') continue;
-      const [file] = (await hosts.read(ctx, node, path)) ?? [];
-      const [, key] = NEEDS_COMPOSE.exec(file?.content ?? '') ?? [];
-      if (key !== undefined)
-        throw new AppError(
-          'conflict',
-          `project ${project} uses ${key}, which only Compose on its host can resolve: run the command on host ${records.nodeName(node)}`,
-        );
-    }
-    return { source, files: [], services: null, volumes: [] };
   }
 }

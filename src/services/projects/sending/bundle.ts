@@ -1,25 +1,21 @@
 /** Describes a project so that another host can run it, and creates it there. */
-import type { z } from 'zod';
+
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
-import { type Configuration, manifestShape } from '../manifest.js';
+import { type Configuration, type Definition, definitionShape } from '../manifest.js';
 import { observeProject, withImages } from '../observation.js';
 import { disableRestarts, stopContainers } from '../../../docker/lifecycle.js';
 import { createContainers, isOwnNetwork, removeIfUnused } from '../replacement.js';
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { newerThanOwn } from './images.js';
 
-export const bundleShape = manifestShape.pick({
-  project: true,
-  containers: true,
-  networks: true,
-  volumes: true,
-  deployment: true,
-});
-/** The configuration of a project. It contains secrets: it never goes into shared state or a log. */
-export type Bundle = z.infer<typeof bundleShape>;
+export const bundleShape = definitionShape;
+/**
+ * The definition of a project on its way to another host, with what Compose has copied into its containers.
+ */
+export type Bundle = Definition;
 
 /** Describes a project as it is on this host now. */
 export async function packProject(

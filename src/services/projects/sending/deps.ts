@@ -4,7 +4,7 @@ import type { ProjectHosts } from './project-hosts.js';
 
 export interface SendingDeps extends Pick<
   ProjectDeps,
-  'node' | 'engine' | 'files' | 'records' | 'liveness' | 'operations' | 'events'
+  'node' | 'engine' | 'files' | 'definitions' | 'records' | 'liveness' | 'operations' | 'events'
 > {
   readonly hosts: ProjectHosts;
   readonly link: Pick<LinkCalls, 'request' | 'stream'>;

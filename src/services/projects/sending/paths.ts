@@ -73,7 +73,9 @@ export async function composeFilesOf(ctx: Ctx, deps: SendingDeps, { deployment }
   const paths = new Set([
     ...files,
     ...(envFiles.length > 0 ? envFiles : [posix.join(directory, '.env')]),
-    ...deployment.files.filter(({ copy }) => copy !== null).map(({ path }) => path),
+    ...deployment.files
+      .filter(({ copy, mount }) => copy !== null && mount === undefined)
+      .map(({ path }) => path),
   ]);
   const found: string[] = [];
   for (const path of [...paths].filter((one) => !OF_EACH_HOST.test(one)))
@@ -93,7 +95,7 @@ async function checkUncopied(
     return [loss(`it can write to ${path}, which is not copied: it gets the ${path} of host ${host}`)];
   return [
     obstacle(
-      `it can write to ${path}, which host ${host} lacks: mount it read-only, or put its data into a volume ("docker openebs volume import")`,
+      `it can write to ${path}, which host ${host} lacks: mount it read-only, or turn it into a volume ("docker openebs project protect")`,
     ),
   ];
 }

@@ -229,7 +229,7 @@ function checkForeignVolume(
   const instead = isThere ? `that of host ${host}` : 'a new one';
   const remedy =
     Driver === 'local'
-      ? `. "docker openebs project import ${bundle.project}" makes named volumes movable`
+      ? `. "docker openebs project protect ${bundle.project}" makes local volumes movable`
       : '';
   return [loss(`volume ${shown} of the driver ${Driver ?? ''} is not copied: it gets ${instead}${remedy}`)];
 }

@@ -114,7 +114,11 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): v
  * Checks that this host accepts project moves. The sender decides what root runs and writes here.
  * @throws `invalid_argument` if CLUSTER_API is off
  */
-export function requireSharedEngine({ node, records, sharesEngine }: SendingDeps): void {
+export function requireSharedEngine({
+  node,
+  records,
+  sharesEngine,
+}: Pick<SendingDeps, 'node' | 'records' | 'sharesEngine'>): void {
   if (sharesEngine) return;
   throw new AppError(
     'invalid_argument',

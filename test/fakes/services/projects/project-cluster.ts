@@ -39,7 +39,7 @@ export class ProjectCluster {
   readonly one = this.#createHost('one');
   readonly two = this.#createHost('two');
   /** Path -> content, for each host. */
-  readonly files = { one: new Map<string, string>(), two: new Map<string, string>() };
+  readonly files = { one: this.one.disk.files, two: this.two.disk.files };
   /** What has happened on both hosts, in its order, such as `one: stop shop-db`. */
   readonly history: string[] = [];
   /** The starts at which the other host ran the project too, or would have after a reboot. */

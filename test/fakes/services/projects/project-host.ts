@@ -11,7 +11,8 @@ import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { Operations } from '../../../../src/operations/operations.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
-import { ManifestFiles } from '../../../../src/services/projects/manifest-files.js';
+import { FakeDisk } from './disk.js';
+import { createTracking, type Tracking } from './tracking.js';
 import type { Configuration } from '../../../../src/services/projects/manifest.js';
 import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
@@ -81,6 +82,8 @@ interface FakeSnapshot {
 export class ProjectHost {
   readonly host: VolumeHost;
   readonly engine = new MemoryEngine();
+  readonly disk = new FakeDisk();
+  tracking = stub<Tracking>({});
   /** By the name of the volume. */
   contents = new Map<string, string>();
   snapshots = new Map<string, FakeSnapshot[]>();
@@ -286,6 +289,16 @@ export class ProjectHost {
     kind: OperationKind<z.infer<typeof labelShape>>,
   ): ProjectDeps {
     const all = (volume: string) => this.snapshots.get(volume) ?? [];
+    const { disk, engine } = this;
+    this.tracking = createTracking(ctx, {
+      node,
+      records,
+      engine,
+      disk,
+      state: this.host.memory,
+      directory: this.host.directory,
+    });
+    const { definitions, files, tracker } = this.tracking;
     return {
       node,
       liveness,
@@ -293,7 +306,9 @@ export class ProjectHost {
       operations,
       events: { note: (event) => void this.events.push(event) },
       engine: this.engine,
-      files: new ManifestFiles(this.directory),
+      files,
+      definitions,
+      tracker,
       snapshots: {
         estimate: (_ctx, { length }) =>
           Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: length * this.holdMs }),

@@ -62,6 +62,17 @@ async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
   return begun.notes.join('\n');
 }
 
+it('takes along the files that its Compose files name, also if it begins on another host', async () => {
+  const named = {
+    '/srv/shop/db/compose.yaml': 'services: { db: { env_file: db.env } }',
+    '/srv/shop/db/db.env': 'A=1',
+  };
+  for (const [path, text] of Object.entries({ [COMPOSE_FILE]: 'include: [db/compose.yaml]', ...named }))
+    cluster.files.one.set(path, text);
+  expect(await ended(begin({}, 'two'))).toMatchObject({ state: 'succeeded' });
+  expect(Object.fromEntries(cluster.files.two)).toMatchObject(named);
+});
+
 function changeHostConfig(name: string, more: JsonObject): void {
   const container = cluster.one.engine.containers.get(name)!;
   container.spec = { ...container.spec, HostConfig: { ...asObject(container.spec.HostConfig), ...more } };
@@ -298,8 +309,7 @@ describe('before anything stops, a move', () => {
     },
     'the setting CLUSTER_API of host one is off': () => restartWithoutApi('one'),
     'the setting CLUSTER_API of host two is off': () => restartWithoutApi('two'),
-    'uses env_file, which only Compose on its host can resolve': () =>
-      cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: db.env } }'),
+
     'cannot reach host two': () => cluster.away.add('two'),
   };
 
@@ -314,7 +324,7 @@ describe('before anything stops, a move', () => {
     cluster.history.length = 0;
     await expect(begin({ force: true })).rejects.toThrow(text);
     expect(cluster.history).toEqual([]);
-    expect(projectFiles('one')).toEqual([]);
+    expect(projectFiles('one').filter((name) => name !== 'definition.json')).toEqual([]);
   });
 
   const losses: Record<string, () => unknown> = {

@@ -731,8 +731,8 @@ describe('a snapshot', () => {
     await shop.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
     await shop.up({ ...first, db: { ...db, binds: ['/srv/conf:/conf', '/etc/localtime:/t', 'logs:/logs'] } });
     expect((await succeeded(beginSnapshot())).snapshot.notes).toEqual([
-      'not kept: bind mount /srv/conf of service db',
       'not kept: volume logs of the driver local',
+      'not kept: bind mount /srv/conf of service db',
       expect.stringContaining('do not describe the containers of service db'),
     ]);
   });

@@ -36,6 +36,7 @@ it.each<[string, number, Manifest[], string[]]>([
 ])('removes %s', async (_which, keep, manifests, expected) => {
   const removed: string[] = [];
   const files = stub<ProjectDeps['files']>({
+    findState: () => Promise.resolve(null),
     list: () => Promise.resolve({ manifests, damaged: [] }),
     save: () => Promise.resolve(),
     delete: (_project, name) => Promise.resolve(void removed.push(name)),

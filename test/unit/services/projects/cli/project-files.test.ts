@@ -4,13 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { readComposeCall } from '../../../../../src/services/projects/cli/compose-call.js';
-import { readFiles, restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
+import { readFile, restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
 
 let directory: string;
 const at = (name: string) => join(directory, name);
 const write = (name: string, text = '') => {
   fs.writeFileSync(at(name), text);
 };
+
+const readFiles = (paths: readonly string[]) => Promise.all(paths.map((file) => readFile(file, 2 ** 21)));
 
 beforeEach(() => {
   directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'project-')));

@@ -2,17 +2,24 @@
 import { expect, it } from 'vitest';
 import { adminClientOf } from '../../../../../src/cli/clients.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
-import { listProjects, rollBackProject } from '../../../../../src/services/projects/cli/snapshots.js';
+import {
+  defaultSnapshot,
+  listProjects,
+  rollBackProject,
+} from '../../../../../src/services/projects/cli/snapshots.js';
 import type { BegunRollback, ListedSnapshot } from '../../../../../src/services/projects/project-requests.js';
 import { stub } from '../../../../support/stub.js';
 
 const good: ListedSnapshot = {
   name: 'good',
   kind: 'manual',
+  sequence: 1,
   createdAt: '2026-01-01T00:00:00Z',
   notes: [],
   volumes: ['data', 'files'],
   images: ['db:1'],
+  version: 'old',
+  leftBehind: [],
   boundPaths: [],
   files: [],
   usable: 'yes',
@@ -40,6 +47,8 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
   const project = {
     name: 'shop',
     source: { files: [] },
+    home: 'here',
+    version: 'new',
     containers: ['db'],
     snapshots: [{ ...good, ...snapshot }],
     damaged: [],
@@ -47,6 +56,9 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
   const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
   const answers: Record<string, unknown> = {
     '/v1/projects': { projects: [project] },
+    '/v1/project-hosts/:name': { node: 'here', self: 'here', host: 'web1' },
+    '/v1/project-reports': { host: 'web1', projects: [] },
+    '/v1/projects/read-files': { source: project.source, files: [] },
     '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
     '/v1/operations': { operations: [operation] },
@@ -57,13 +69,58 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
   });
   return stub<CommandContext>({
     admin,
+    input: { isTerminal: false, readLine: () => Promise.resolve(null) },
     printError: () => undefined,
   });
 }
 
-const rollBack = (context: CommandContext) => rollBackProject({ names: ['shop'], options: {} }, context);
+const rollBack = (context: CommandContext, yes = false) =>
+  rollBackProject({ names: ['shop'], options: { yes } }, context);
 const list = (context: CommandContext, ...names: string[]) =>
   listProjects({ names, options: { quiet: false } }, context);
+
+it('asks before a rollback that leaves data behind', async () => {
+  const context = contextWith({ leftBehind: ['/srv/shop/data'] });
+  await expect(rollBack(context)).rejects.toThrow(
+    'nothing was rolled back: read the lines above, and add --yes',
+  );
+  expect((await rollBack(context, true)).exitCode).toBe(0);
+});
+
+it.each([
+  ['the newest one if nothing was updated', 'a', ['manual a 9', 'schedule a 2', 'schedule a 1'], 2],
+  [
+    'the last one before a recent update',
+    'b',
+    ['manual a 9', 'schedule a 3', 'schedule b 2', 'schedule b 1'],
+    1,
+  ],
+  ['the newest one a day after an update', 'b', ['schedule a 40', 'schedule b 30', 'schedule b 1'], 2],
+  ['one that the user has taken after an update', 'b', ['schedule a 3', 'manual b 2', 'schedule b 1'], 2],
+  ['none from months ago', 'b', ['update a 2000 1', 'schedule b 5 90', 'schedule b 1 91'], 2],
+  ['the last one before an update, however old', 'b', ['schedule a 200 1', 'schedule b 1 2'], 0],
+  ['the one before a migration that has replaced no container', 'a', ['update a 2', 'schedule a 1'], 0],
+  ['the same one again after a rollback', 'a', ['schedule a 3', 'schedule b 2', 'rollback b 1'], 0],
+  [
+    'never the update that a rollback has undone',
+    'a',
+    ['schedule a 4', 'schedule b 3', 'rollback b 2', 'schedule a 1'],
+    3,
+  ],
+])('without a name, a rollback takes %s', (_title, version, history, index) => {
+  const snapshots = history.map((line) => {
+    const [kind, ofSnapshot = '', hours, sequence] = line.split(' ');
+    const createdAt = new Date(-Number(hours) * 3_600_000).toISOString();
+    return {
+      ...good,
+      kind: kind as ListedSnapshot['kind'],
+      version: ofSnapshot,
+      createdAt,
+      sequence: Number(sequence),
+    };
+  });
+  expect(defaultSnapshot({ snapshots, version }, 0)).toBe(snapshots[index]);
+});
 
 it('says which volumes a rollback has set aside, rolled back and skipped', async () => {
   const { notes, exitCode } = await rollBack(contextWith({}));

@@ -1,0 +1,64 @@
+# Runs in a job, and says what is in the directories of a project (src/services/projects/places/scan.ts).
+package Scan;
+use strict;
+use warnings;
+
+my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
+
+# Prints one line for each path: its type, its bytes, its files, whether it is mounted, and in hexadecimal the first file whose name
+# matches $database.
+sub scan_all {
+    my ($max_files, $database, @paths) = @_;
+    my @mounts = read_mounts();
+    for my $path (@paths) {
+        my $type = -d $path ? 'directory' : -f _ ? 'file' : 'special';
+        my ($bytes, $files, $found) = walk($path, $max_files, qr/$database/);
+        my $is_mounted = grep { is_mounted($path, $_) } @mounts;
+        print join(' ', $type, $bytes, $files, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
+    }
+    return;
+}
+
+sub read_mounts {
+    open my $handle, '<', '/proc/self/mountinfo' or die "cannot read the mounts: $!\n";
+    my @lines = readline $handle;
+    close $handle or die "cannot read the mounts: $!\n";
+    return map { parse_mount($_) } @lines;
+}
+
+sub parse_mount {
+    my ($line) = @_;
+    my ($root, $point) = map { s/\\([0-7]{3})/chr oct $1/ger } (split / /, $line)[3, 4];
+    my ($type) = $line =~ / - (\S+)/;
+    return +{ root => $root, point => $point, type => $type };
+}
+
+# The job has each path as a mount. Its root is / only if the path is a whole file system.
+sub is_mounted {
+    my ($path, $mount) = @_;
+    return index($mount->{point}, "$path/") == 0 if $mount->{point} ne $path;
+    return $mount->{root} eq '/' || $mount->{type} =~ $NETWORK_TYPES;
+}
+
+# Visits one level after the other.
+sub walk {
+    my ($top, $max_files, $database) = @_;
+    my @pending = ($top);
+    my ($bytes, $files, $found) = (0, 0, '');
+    while ($files < $max_files && defined(my $path = shift @pending)) {
+        my $blocks = (lstat $path)[12] // next;
+        $bytes += $blocks * 512;
+        if (-d _) {
+            opendir my $handle, $path or next;
+            while (@pending < $max_files && defined(my $name = readdir $handle)) {
+                push @pending, "$path/$name" if $name ne '.' && $name ne '..';
+            }
+        } elsif ($found eq '' && -f _ && ($path =~ s{.*/}{}sr) =~ $database) {
+            $found = $path eq $top ? $path =~ s{.*/}{}sr : substr $path, length($top) + 1;
+        }
+        $files++ if $path ne $top;
+    }
+    return ($bytes, $files, $found);
+}
+
+1;

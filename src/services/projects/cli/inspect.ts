@@ -1,0 +1,79 @@
+/** The command `project inspect`. */
+import type { Run } from '../../../cli/command.js';
+import { facts, table } from '../../../cli/output/table.js';
+import { few } from '../../../lib/text.js';
+import type { ProjectInspection } from '../inspection.js';
+import { describePlace, type Gap, gapOf } from '../places/place.js';
+import type { Place } from '../places/shapes.js';
+import { openProject } from './open-project.js';
+import { CHANGE_TIMEOUT_MS } from './snapshots.js';
+
+export const inspectProject: Run = async ({ names: [project = ''] }, context) => {
+  const { admin } = await openProject(context, project);
+  const inspection = await admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
+  return { document: inspection, text: describeProject(inspection), notes: notesOnProject(inspection) };
+};
+
+/** Returns the facts of a project, and the table of its places. */
+export function describeProject(inspection: ProjectInspection): string {
+  const { files, home, host, name, places, protection } = inspection;
+  const relative = (file: string) =>
+    file.startsWith(`${home.directory}/`) ? file.slice(home.directory.length + 1) : file;
+  const schedule = protection?.options['snapshots'] ?? '';
+  const head = facts([
+    ['project', name],
+    ['host', host],
+    ['directory', home.host === host ? home.directory : `${home.directory} on host ${home.host}`],
+    ['files', few(files.map(relative), 10)],
+    ['snapshots', ['', 'none'].includes(schedule) ? 'no schedule' : schedule],
+    ...inspection.facts,
+  ]);
+  const rows = places.map((place) => [describePlace(place), usersOf(place), ...protectionOf(name, place)]);
+  return `${head}\n${table(['PLACE', 'USED BY', 'UNDO', 'BACKUP'], rows)}`;
+}
+
+/** Returns the gaps, the problems and the notes, each with its remedy. */
+export function notesOnProject({ gaps, name, notes, problems, protection }: ProjectInspection): string[] {
+  const lineOf =
+    (label: string) =>
+    ({ todo, what }: Gap) =>
+      `${label}: ${what}\n  to do: ${todo}`;
+  return [
+    ...gaps.map(lineOf('gap')),
+    ...problems.map(lineOf('problem')),
+    ...notes.map((note) => `note: ${note}`),
+    ...(protection === null ? [`to protect it: docker openebs project protect ${name}`] : []),
+  ];
+}
+
+export function usersOf({ kind, mounts }: Place): string {
+  if (mounts.length === 0) return kind === 'project files' ? 'a build' : '-';
+  return few(
+    mounts.map(({ service, target }) => `${service}:${target}`),
+    2,
+  );
+}
+
+/** Returns the texts for the columns UNDO and BACKUP. */
+function protectionOf(project: string, place: Place): readonly [string, string] {
+  const { database, isLeftOut, kind, stopsForBackup } = place;
+  if (isLeftOut && kind !== 'volume') return ['-', 'left out'];
+  const inPlace = gapOf(project, place)
+    ? 'GAP: a running database'
+    : stopsForBackup && database
+      ? 'in place, with a stop'
+      : 'in place';
+  const texts: Record<Place['kind'], readonly [string, string]> = {
+    volume: ['yes', isLeftOut ? 'left out' : 'from a snapshot'],
+    'borrowed volume': ['-', 'not its own'],
+    'local volume': ['no', inPlace],
+    'foreign volume': ['no', 'GAP: another driver'],
+    directory: ['no', inPlace],
+    definition: ['-', 'with its files'],
+    'project files': ['no', 'in place'],
+    'read-only': ['-', 'no: it is only read'],
+    'missing file': ['no', 'GAP: not found'],
+    'no data': ['-', 'no data'],
+  };
+  return texts[kind];
+}

@@ -1,0 +1,129 @@
+/**
+ * Finds what a Compose file names. Compose cannot answer that: its output has the content of `include`,
+ * `extends` and `env_file`, but not their paths. And the plugin has no Compose to ask.
+ */
+import path from 'node:path';
+import { parseDocument } from 'yaml';
+import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { interpolate, type Variables } from './variables.js';
+
+/** Compose files that are read together. All paths are absolute. */
+export interface FileGroup {
+  readonly files: readonly string[];
+  /** Where their relative paths begin. */
+  readonly directory: string;
+  /** Without any, Compose reads `.env` in the directory. */
+  readonly envFiles: readonly string[];
+}
+
+/** What one Compose file names. All paths are absolute. */
+export interface References {
+  readonly included: readonly FileGroup[];
+  /** The files of `extends`. */
+  readonly extended: readonly string[];
+  /** From `env_file`, `label_file`, `secrets` and `configs`. */
+  readonly otherFiles: readonly string[];
+  readonly buildContexts: readonly string[];
+  /** The paths that depend on a variable of the user's shell, as the file has them. */
+  readonly unknownPaths: readonly string[];
+  /** The variables that have neither a value in an env file nor a default. */
+  readonly unsetVariables: readonly string[];
+  /** Each service, with its profiles. */
+  readonly services: ReadonlyMap<string, readonly string[]>;
+}
+
+/** A build context in a Git repository, on a server, or in an image. */
+const REMOTE = /^([a-z][a-z+-]*:|git@|github\.com\/)/;
+
+/** Returns what this text names; nothing if it is no YAML. */
+export function referencesOf(text: string, directory: string, variables: Variables): References {
+  const model = parseModel(text);
+  const unknownPaths: string[] = [];
+  const resolve = (values: unknown, base = directory): string[] =>
+    [values]
+      .flat()
+      .map((value) => asText(asObject(value)['path'] ?? value))
+      .flatMap((written) => {
+        const unset: string[] = [];
+        const file = interpolate(written.replace(/^~(?=\/)/, '$$HOME'), variables, (name) =>
+          unset.push(name),
+        );
+        if (unset.length > 0) unknownPaths.push(written);
+        return unset.length > 0 || file === '' || REMOTE.test(file) ? [] : path.resolve(base, file);
+      });
+  const services = entriesOf(model, 'services');
+  const included = asList(model['include']).flatMap((include): FileGroup[] => {
+    const { env_file, path: paths = include, project_directory } = asObject(include);
+    const files = resolve(paths);
+    const [own = path.dirname(files[0] ?? '/')] = resolve(project_directory);
+    return files.length === 0 ? [] : [{ files, directory: own, envFiles: resolve(env_file) }];
+  });
+  const builds = services.flatMap(([, { build }]) => (build === undefined ? [] : [build]));
+  const contextOf = (build: unknown) =>
+    resolve(typeof build === 'string' ? build : (asObject(build)['context'] ?? '.'));
+  return {
+    included,
+    extended: services.flatMap(([, service]) => resolve(asObject(service['extends'])['file'])),
+    otherFiles: [
+      ...services.flatMap(([, { env_file, label_file }]) => [...resolve(env_file), ...resolve(label_file)]),
+      ...['secrets', 'configs'].flatMap((key) =>
+        entriesOf(model, key).flatMap(([, { file }]) => resolve(file)),
+      ),
+      // A Dockerfile can be outside of its context.
+      ...builds.flatMap((build) =>
+        contextOf(build).flatMap((context) =>
+          resolve(asObject(build)['dockerfile'], context).filter((file) => !file.startsWith(`${context}/`)),
+        ),
+      ),
+    ],
+    buildContexts: builds.flatMap(contextOf),
+    unknownPaths,
+    unsetVariables: unsetVariablesOf(model, variables),
+    services: new Map(services.map(([name, { profiles }]) => [name, asList(profiles).map(asText)])),
+  };
+}
+
+function unsetVariablesOf(value: unknown, variables: Variables): string[] {
+  if (typeof value === 'object' && value !== null)
+    return Object.values(value).flatMap((one) => unsetVariablesOf(one, variables));
+  const unset: string[] = [];
+  interpolate(asText(value), variables, (name) => unset.push(name));
+  return unset;
+}
+
+function entriesOf(model: JsonObject, key: string): [string, JsonObject][] {
+  return Object.entries(asObject(model[key])).map(([name, value]) => [name, asObject(value)]);
+}
+
+function parseModel(text: string): JsonObject {
+  try {
+    const model: unknown = parseDocument(text, { merge: true, logLevel: 'silent' }).toJS({
+      // Large files use one anchor for each of many services.
+      maxAliasCount: 10_000,
+    });
+    // An alias can refer to a node that contains it.
+    return asObject(JSON.parse(JSON.stringify(model)));
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * Returns where Compose copies secrets and configs into the containers of a service, because they come from
+ * no file that it could mount.
+ */
+export function copiedPathsOf(texts: readonly string[], service: string): string[] {
+  const models = texts.map(parseModel);
+  const pathsOf = (key: 'secrets' | 'configs', directory: string) => {
+    const isCopied = (name: string) =>
+      models.some((model) =>
+        ['environment', 'content'].some((one) => one in asObject(asObject(model[key])[name])),
+      );
+    return models
+      .flatMap((model) => asList(asObject(asObject(model['services'])[service])[key]))
+      .map((use) => (typeof use === 'string' ? { source: use } : asObject(use)))
+      .filter(({ source }) => isCopied(asText(source)))
+      .map(({ source, target }: JsonObject) => path.resolve(directory, asText(target ?? source)));
+  };
+  return [...new Set([...pathsOf('secrets', '/run/secrets'), ...pathsOf('configs', '/')])];
+}

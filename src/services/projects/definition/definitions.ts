@@ -1,0 +1,231 @@
+/**
+ * Keeps the definition of each project on its host: all that `docker compose up` needs on an empty one.
+ *
+ * INVARIANTS
+ * - The stored files are those from which Compose has created the containers. They are read again only after
+ *   it has created others, because users edit the files before an update. The exceptions are a file that was
+ *   missing, and a service that was removed.
+ * - Nothing is forgotten because it is gone: not the containers after `down`, nor a deleted file.
+ * - A host reads the files of another one only if both have CLUSTER_API=on.
+ */
+import type { Ctx } from '../../../context.js';
+import type { ComposeSource } from '../../../docker/compose-source.js';
+import { isOwnDriver } from '../../../docker/containers.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { ProjectHostDeps } from '../host-deps.js';
+import { type Definition, type Deployment, type SavedFile, type SavedVolume, textOf } from '../manifest.js';
+import { observeContainers, observeProject, savedImageOf } from '../observation.js';
+import { readOnlyPathsOf } from '../places/places.js';
+import { mountsOf } from '../../../docker/container-spec.js';
+import { copiedPathsOf } from './compose-file.js';
+import type { ProjectDisk } from './disk.js';
+import { findManager } from './managers.js';
+import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
+
+export interface DefinitionDeps extends ProjectHostDeps {
+  readonly disk: ProjectDisk;
+  /** Lets another host read its files. Returns null if that host may not, or cannot, be asked. */
+  readonly readOn: (ctx: Ctx, node: string, request: ReadRequest) => Promise<ReadFiles | null>;
+}
+
+export class Definitions {
+  readonly #deps: DefinitionDeps;
+  readonly #locks = new KeyedMutex();
+
+  constructor(deps: DefinitionDeps) {
+    this.#deps = deps;
+  }
+
+  /** Reads files of this host as they are now, also those that a manager keeps. */
+  async readHere(ctx: Ctx, request: ReadRequest, earlier: readonly SavedFile[] = []): Promise<ReadFiles> {
+    const { disk, engine } = this.#deps;
+    const manager = await findManager(ctx, engine, request.source);
+    if (manager === null) return readProjectFiles(ctx, disk, request, earlier);
+    const { name, namesFiles, source } = manager;
+    const read = await readProjectFiles(ctx, disk, { ...request, source }, earlier);
+    // Portainer has a /data in its container, and the host can have one with projects of its own.
+    const own = hasComposeFile(read) ? read : await readProjectFiles(ctx, disk, request, earlier);
+    if (own !== read && hasComposeFile(own)) return own;
+    return read.contents ? { ...read, contents: { ...read.contents, manager: { name, namesFiles } } } : read;
+  }
+
+  /**
+   * Brings the stored definition up to date, and returns it. Null if this host has never had a container of
+   * the project.
+   */
+  capture(ctx: Ctx, project: string): Promise<Definition | null> {
+    return this.#locks.run(project, ctx.signal, async () => {
+      const { files } = this.#deps;
+      const stored = await files.findDefinition(project);
+      const definition = await this.#observe(ctx, project, stored);
+      if (definition && JSON.stringify(definition) !== JSON.stringify(stored))
+        await files.saveDefinition(definition);
+      return definition;
+    });
+  }
+
+  /** Returns a definition with its files as they are now. It keeps those that are gone. */
+  async withPresentFiles(ctx: Ctx, definition: Definition): Promise<Definition> {
+    const { containers, deployment } = definition;
+    const read = await this.#read(ctx, deployment, containers);
+    // The stored paths are those of the host, so they no longer show a manager.
+    const { manager } = deployment.contents ?? {};
+    const contents = read.contents && { ...(manager && { manager }), ...read.contents };
+    return { ...definition, deployment: { ...deployment, ...read, contents } };
+  }
+
+  async #observe(ctx: Ctx, project: string, stored: Definition | null): Promise<Definition | null> {
+    const deps = this.#deps;
+    const declared = (stored?.volumes ?? []).map(({ name }) => name);
+    const present = await observeProject(ctx, deps, project, { declared });
+    if (present.containers.length === 0 && stored === null) return null;
+    const isNew = present.containers.some(({ id }) => !stored?.containers.some((one) => one.id === id));
+    const absent = (stored?.containers ?? []).filter(
+      ({ service }) => !present.containers.some((one) => one.service === service),
+    );
+    const deployment =
+      stored && !isNew && stored.deployment.files.length > 0
+        ? await this.#corrected(ctx, stored, present.containers)
+        : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
+    // Without its files, nothing shows that a service was removed for good.
+    const services = deployment.files.length > 0 ? deployment.contents?.services : undefined;
+    const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
+    const containers = [...present.containers, ...kept];
+    const volumes = await this.#volumesOf(ctx, project, { present: present.volumes, kept, stored });
+    const formerNetworks = (kept.length > 0 ? (stored?.networks ?? []) : []).filter(
+      ({ name }) => !present.networks.some((one) => one.name === name),
+    );
+    return {
+      project,
+      containers,
+      networks: [...present.networks, ...formerNetworks],
+      volumes,
+      deployment: { ...deployment, volumes: volumes.map(({ name }) => name) },
+    };
+  }
+
+  /**
+   * Adds a file that was missing, and drops a service that was removed. The other files stay as they were.
+   */
+  async #corrected(ctx: Ctx, stored: Definition, containers: readonly SavedContainer[]): Promise<Deployment> {
+    const { deployment, project } = stored;
+    const { contents, files } = deployment;
+    const gone = stored.containers.filter(
+      ({ service }) => !containers.some((one) => one.service === service),
+    );
+    if (!contents || containers.length === 0 || gone.length + contents.lacking.length === 0)
+      return deployment;
+    const now = await this.#readDeployment(ctx, project, stored, stored.containers);
+    const isRemoved = (name: string) =>
+      gone.some(({ service }) => service === name) &&
+      now.contents?.services.every((one) => one.name !== name);
+    const found = now.files.filter(
+      ({ copy, path }) => copy && contents.lacking.some((one) => one.path === path),
+    );
+    const isFound = ({ path }: { readonly path: string }) => found.some((one) => one.path === path);
+    return {
+      ...deployment,
+      files: [...files.filter((one) => !isFound(one)), ...found],
+      contents: {
+        ...contents,
+        services: contents.services.filter(({ name }) => !isRemoved(name)),
+        lacking: contents.lacking.filter((one) => !isFound(one)),
+      },
+    };
+  }
+
+  /** Only the stored definition says how the containers that are gone have used a volume. */
+  async #volumesOf(
+    ctx: Ctx,
+    project: string,
+    { present, kept, stored }: VolumeSources,
+  ): Promise<SavedVolume[]> {
+    const labeled = await this.#deps.engine.labeledVolumes(ctx, project);
+    const needed = kept.flatMap(({ spec }) => mountsOf(spec)).map(({ source }) => source);
+    // Its backups must fail, and a restore must bring it back. An anonymous volume ends with its container.
+    const removed = (stored?.volumes ?? []).filter(
+      ({ name, spec }) =>
+        spec.Driver === 'local' &&
+        needed.includes(name) &&
+        !isAnonymousVolume(name) &&
+        !present.some((one) => one.name === name),
+    );
+    const existing = present.flatMap((volume) => {
+      if (volume.isMounted) return volume;
+      if (!needed.includes(volume.name)) return labeled.includes(volume.name) ? volume : [];
+      const former = stored?.volumes.find(({ name }) => name === volume.name);
+      const wasBorrowed = former?.id === null && isOwnDriver(former.spec.Driver ?? '');
+      return { ...volume, isMounted: true, id: wasBorrowed ? null : volume.id };
+    });
+    return [...existing, ...removed];
+  }
+
+  async #readDeployment(
+    ctx: Ctx,
+    project: string,
+    stored: Definition | null,
+    containers: readonly SavedContainer[],
+  ): Promise<Deployment> {
+    const observed = await observeContainers(ctx, this.#deps, project);
+    const origin = observed.containers.length > 0 || stored === null ? observed : stored.deployment;
+    const { source, home } = origin;
+    // Compose has just done without a file that is missing now, unless all are gone.
+    const present = await this.#read(ctx, { source, home, files: [] }, containers);
+    const isGone = stored !== null && !hasComposeFile(present);
+    const read = isGone
+      ? await this.#read(ctx, { source, home, files: stored.deployment.files }, containers)
+      : present;
+    return { ...read, home, services: null, volumes: [], images: await this.#imagesOf(ctx, containers) };
+  }
+
+  /** A move or a failover has put copies on this host, so they take the place of a home that is lost. */
+  async #read(
+    ctx: Ctx,
+    { source, home, files }: Origin,
+    containers: readonly SavedContainer[],
+  ): Promise<ReadFiles> {
+    const { node, readOn } = this.#deps;
+    const mounted = readOnlyPathsOf(containers);
+    const request = { source, mounted, more: [] };
+    const atHome = home === undefined || home === node ? null : await readOn(ctx, home, request);
+    return atHome?.files.some(({ path }) => source.files.includes(path))
+      ? atHome
+      : this.readHere(ctx, request, files);
+  }
+
+  async #imagesOf(ctx: Ctx, containers: readonly SavedContainer[]): Promise<Deployment['images']> {
+    const used = new Map(containers.map(({ image }) => [`${image.reference} ${image.id}`, image]));
+    return Promise.all(
+      Array.from(used.values(), async (image) => {
+        const inspected = await this.#deps.engine.inspect(ctx, 'images', image.id);
+        return inspected ? savedImageOf(image.reference, inspected) : image;
+      }),
+    );
+  }
+}
+
+function hasComposeFile({ files, source }: ReadFiles): boolean {
+  return files.some(({ copy, path }) => copy !== null && source.files.includes(path));
+}
+
+interface VolumeSources {
+  readonly present: readonly SavedVolume[];
+  /** The containers that are gone, and whose services still exist. */
+  readonly kept: readonly SavedContainer[];
+  readonly stored: Definition | null;
+}
+
+interface Origin {
+  readonly source: ComposeSource;
+  readonly home?: string | undefined;
+  /** An earlier reading. */
+  readonly files: readonly SavedFile[];
+}
+
+/** Returns where Compose copies secrets and configs into the containers of a service. */
+export function copiedPathsIn({ contents, files, services }: Deployment, service: string): readonly string[] {
+  const texts = files.filter(({ path }) => contents?.composeFiles.includes(path)).map(textOf);
+  return services?.find(({ name }) => name === service)?.copiedPaths ?? copiedPathsOf(texts, service);
+}

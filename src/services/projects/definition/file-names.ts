@@ -1,0 +1,35 @@
+/** The names under which Compose looks for files. The command uses this module too. */
+import path from 'node:path';
+import type { ComposeSource } from '../../../docker/compose-source.js';
+
+/** The names that Compose looks for without `--file`, in its order. */
+export const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
+/** Without `--file`, Compose also reads the first of these. */
+export const OVERRIDE_FILES = [
+  'compose.override.yml',
+  'compose.override.yaml',
+  'docker-compose.override.yml',
+  'docker-compose.override.yaml',
+];
+
+/** True if Compose finds the first file of a project without `--file`. */
+export function hasDefaultName({ directory, files: [first = ''] }: ComposeSource): boolean {
+  return DEFAULT_FILES.some((name) => path.join(directory, name) === first);
+}
+
+/** Returns the paths that Compose would read by itself if they existed. */
+export function defaultPathsOf(source: ComposeSource): string[] {
+  const names = hasDefaultName(source) ? [...DEFAULT_FILES, ...OVERRIDE_FILES] : [];
+  return names.map((name) => path.join(source.directory, name));
+}
+
+/** Returns the path of the override file that Compose reads by itself, and that fits the first file. */
+export function defaultOverrideOf({ directory, files: [first = ''] }: ComposeSource): string {
+  const isOld = path.basename(first).startsWith('docker-');
+  return path.join(directory, isOld ? 'docker-compose.override.yml' : 'compose.override.yaml');
+}
+
+/** True if `inner` is the directory `outer`, or is below it. */
+export function isWithin(inner: string, outer: string): boolean {
+  return outer !== '' && path.join(inner, '/').startsWith(path.join(outer, '/'));
+}

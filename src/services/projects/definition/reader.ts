@@ -1,0 +1,167 @@
+/**
+ * The one reader of the files of a project. Snapshots, backups, moves and standbys all get them from here.
+ */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import type { ComposeSource } from '../../../docker/compose-source.js';
+import { type Configuration, type SavedFile, textOf } from '../manifest.js';
+import { type FileGroup, referencesOf } from './compose-file.js';
+import type { ProjectDisk } from './disk.js';
+import { defaultPathsOf } from './file-names.js';
+import { type Variables, withEnvFiles } from './variables.js';
+
+/** Asks for the files of a project. */
+export interface ReadRequest {
+  readonly source: ComposeSource;
+  /** The paths that its containers mount read-only. The small ones belong to its files. */
+  readonly mounted: readonly string[];
+  /** Files that are read in any case. */
+  readonly more: readonly string[];
+}
+
+/** The part of a configuration that needs no Compose. */
+export type ReadFiles = Pick<Configuration, 'source' | 'files' | 'contents'>;
+
+/** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
+const MAX_BYTES = 2 * 2 ** 20;
+/** Leaves the other half for the files that Compose reads. */
+const MAX_MOUNTED_BYTES = MAX_BYTES / 2;
+/** Limits the nesting of Compose files that include each other. */
+const MAX_DEPTH = 8;
+
+/**
+ * Reads the Compose files of a project, and all that they name. A file that Compose would read if it existed
+ * has no copy.
+ * @param earlier an earlier reading. It supplies the files that are gone
+ * @throws `conflict` if a file exists and cannot be read; `unavailable` if the engine does not answer
+ */
+export async function readProjectFiles(
+  ctx: Ctx,
+  disk: ProjectDisk,
+  request: ReadRequest,
+  earlier: readonly SavedFile[] = [],
+): Promise<ReadFiles> {
+  return new Reading(ctx, disk, earlier).read(request);
+}
+
+class Reading {
+  readonly #ctx: Ctx;
+  readonly #disk: ProjectDisk;
+  readonly #earlier: readonly SavedFile[];
+  readonly #files = new Map<string, SavedFile>();
+  readonly #composeFiles = new Set<string>();
+  readonly #profiles = new Map<string, readonly string[]>();
+  readonly #buildContexts = new Set<string>();
+  readonly #unsetVariables = new Set<string>();
+  /** Path -> why it has no copy. */
+  readonly #lacking = new Map<string, string>();
+  readonly #deleted: string[] = [];
+  #leftBytes = MAX_BYTES;
+
+  constructor(ctx: Ctx, disk: ProjectDisk, earlier: readonly SavedFile[]) {
+    this.#ctx = ctx;
+    this.#disk = disk;
+    this.#earlier = earlier;
+  }
+
+  async read({ source, mounted, more }: ReadRequest): Promise<ReadFiles> {
+    if (source.files.length > 0) await this.#readGroup(source, shellVariablesOf(source), 0);
+    const isFound = source.files.some((file) => this.#files.get(file)?.copy);
+    // Compose may have run on another machine, or in a container.
+    if (!isFound) this.#files.clear();
+    // The user may have renamed or removed one of these on purpose, so no earlier copy takes its place.
+    for (const file of [...(isFound ? defaultPathsOf(source) : []), ...more]) await this.#readFile(file, []);
+    this.#leftBytes = Math.min(this.#leftBytes, MAX_MOUNTED_BYTES);
+    for (const one of new Set(mounted)) await this.#readMounted(one);
+    const contents = {
+      composeFiles: [...this.#composeFiles],
+      services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
+      buildContexts: [...this.#buildContexts],
+      unsetVariables: [...this.#unsetVariables],
+      lacking: Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
+      deleted: this.#deleted,
+    };
+    return { source, files: [...this.#files.values()], contents };
+  }
+
+  async #readGroup(
+    { directory, envFiles, files }: FileGroup,
+    outer: Variables,
+    depth: number,
+  ): Promise<void> {
+    const texts: string[] = [];
+    for (const file of envFiles) texts.push(await this.#readRequired(file));
+    // Portainer names its env file in no label.
+    for (const name of envFiles.length > 0 ? [] : ['.env', ...(depth === 0 ? ['stack.env'] : [])]) {
+      const file = path.resolve('/', directory, name);
+      texts.push(textOf(await this.#readFile(file)));
+      if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
+    }
+    const variables = withEnvFiles(outer, texts);
+    for (const file of files) await this.#readComposeFile(file, { directory, variables, depth });
+  }
+
+  async #readComposeFile(file: string, { directory, variables, depth }: Surroundings): Promise<void> {
+    if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
+    this.#composeFiles.add(file);
+    const named = referencesOf(await this.#readRequired(file), directory, variables);
+    for (const [name, profiles] of named.services)
+      if (profiles.length > 0 || !this.#profiles.has(name)) this.#profiles.set(name, profiles);
+    for (const context of named.buildContexts) this.#buildContexts.add(context);
+    for (const name of named.unsetVariables) this.#unsetVariables.add(name);
+    for (const one of named.unknownPaths) this.#lacking.set(one, 'its path needs a variable of a shell');
+    for (const group of named.included) await this.#readGroup(group, variables, depth + 1);
+    for (const one of named.extended)
+      await this.#readComposeFile(one, { directory: path.dirname(one), variables, depth: depth + 1 });
+    for (const one of named.otherFiles) await this.#readFile(one);
+  }
+
+  /** Returns the text of a file without which Compose fails. */
+  async #readRequired(file: string): Promise<string> {
+    const saved = await this.#readFile(file);
+    // `--env-file /dev/null` is the usual way to read none.
+    if (!saved?.copy && !this.#lacking.has(file) && file !== '/dev/null')
+      this.#lacking.set(file, 'it was not found');
+    return textOf(saved);
+  }
+
+  async #readFile(file: string, earlier = this.#earlier): Promise<SavedFile | undefined> {
+    if (this.#files.has(file) || this.#lacking.has(file)) return this.#files.get(file);
+    const found = await this.#disk.readFile(this.#ctx, file, this.#leftBytes);
+    if (found === null) {
+      this.#lacking.set(file, 'the files of a project may have 2 MiB together');
+      return undefined;
+    }
+    const former = found.copy === null ? earlier.find((one) => one.path === file && one.copy) : undefined;
+    if (former) this.#deleted.push(file);
+    this.#add(former ?? found);
+    return former ?? found;
+  }
+
+  async #readMounted(mounted: string): Promise<void> {
+    if (this.#files.has(mounted)) return;
+    const found = await this.#disk.readSmall(this.#ctx, mounted, this.#leftBytes);
+    const files = found === 'missing' ? this.#earlier.filter((one) => one.mount === mounted) : (found ?? []);
+    if (found === 'missing' && files.length > 0) this.#deleted.push(mounted);
+    // A file that Compose reads belongs to the project, also if a container mounts its directory.
+    for (const file of files.filter((one) => !this.#files.has(one.path)))
+      this.#add({ ...file, mount: mounted });
+  }
+
+  #add(file: SavedFile): void {
+    this.#files.set(file.path, file);
+    this.#leftBytes -= Buffer.byteLength(file.copy?.base64 ?? '', 'base64');
+  }
+}
+
+interface Surroundings {
+  readonly directory: string;
+  readonly variables: Variables;
+  readonly depth: number;
+}
+
+/** The variables that each shell has, as far as the directory of the project shows them. */
+function shellVariablesOf({ directory }: ComposeSource): Variables {
+  const [home] = /^\/(root|home\/[^/]+)(?=\/|$)/.exec(directory) ?? [];
+  return new Map([['PWD', directory], ...(home === undefined ? [] : [['HOME', home] as const])]);
+}

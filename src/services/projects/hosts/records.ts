@@ -1,0 +1,72 @@
+/**
+ * What each host tells the cluster about its projects. So any host can report their gaps, and finds the host
+ * of a project, also while that one is down.
+ */
+import { z } from 'zod';
+import type { ClusterExtension } from '../../../cluster/extension.js';
+import { codec } from '../../../cluster/state/codec.js';
+import { keys } from '../../../cluster/state/keys.js';
+import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { placeShape, projectStateShape } from '../places/shapes.js';
+import { type HostListDeps, HostLists } from './host-lists.js';
+
+const PREFIX = `${keys.root}projects/`;
+
+export const clusterExtension: ClusterExtension = {
+  cachedPrefixes: [PREFIX],
+  keysOfHost: (node) => [`${PREFIX}${node}`],
+};
+
+const summaryShape = projectStateShape.omit({ databases: true }).extend({
+  name: z.string(),
+  hasContainers: z.boolean(),
+  /** Only those that can have data. */
+  places: z.array(placeShape),
+});
+/** One project of a host. */
+export type ProjectSummary = z.infer<typeof summaryShape>;
+export type ProjectRecord = ProjectSummary & { readonly node: string };
+
+export const projectListRecord = codec('project list', { node: z.string(), projects: z.array(summaryShape) });
+
+export type ProjectRecords = HostLists<ProjectSummary>;
+
+export function createProjectRecords(deps: HostListDeps): ProjectRecords {
+  return new HostLists(deps, PREFIX, projectListRecord);
+}
+
+/** Returns the names of the openebs volumes of a project. */
+export function volumesOf({ places }: Pick<ProjectSummary, 'places'>): string[] {
+  return places.filter(({ kind }) => kind === 'volume').map(({ source }) => source);
+}
+
+/**
+ * Returns the records of the same project on other hosts. Two hosts can also have different projects with one
+ * name.
+ */
+export function copiesOf(record: ProjectRecord, all: readonly ProjectRecord[]): ProjectRecord[] {
+  const volumes = volumesOf(record);
+  return all.filter(
+    (other) =>
+      other.node !== record.node &&
+      other.name === record.name &&
+      volumesOf(other).some((name) => volumes.includes(name)),
+  );
+}
+
+/**
+ * Returns the copy of this project whose host uses its volumes, or has used them last. Undefined if that is
+ * this one. So a project has one host, and a stray copy elsewhere takes nothing over.
+ */
+export function ownerOf(
+  records: Pick<VolumeRecords, 'readableVolume' | 'usedBy'>,
+  record: ProjectRecord,
+  all: readonly ProjectRecord[],
+): ProjectRecord | undefined {
+  const volumes = volumesOf(record).flatMap((name) => records.readableVolume(name) ?? []);
+  const using = volumes.flatMap((volume) => records.usedBy(volume) ?? []);
+  const users = using.length > 0 ? using : volumes.map(({ lastUse }) => lastUse?.node);
+  return users.includes(record.node)
+    ? undefined
+    : copiesOf(record, all).find(({ node }) => users.includes(node));
+}

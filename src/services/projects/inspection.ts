@@ -1,0 +1,135 @@
+/** Answers `project inspect`, and finds the host of a project. */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { few } from '../../lib/text.js';
+import type { ProjectRecords } from './hosts/records.js';
+import { type Definition, parseProjectName } from './manifest.js';
+import { observeContainers } from './observation.js';
+import { type Gap, gapOf } from './places/place.js';
+import type { Place, Protection } from './places/shapes.js';
+import type { ProjectReports } from './reports.js';
+import type { SendingDeps } from './sending/deps.js';
+import type { ProjectTracker, Survey } from './tracker.js';
+
+export interface InspectionDeps extends Pick<
+  SendingDeps,
+  'engine' | 'files' | 'hosts' | 'node' | 'records' | 'sharesEngine'
+> {
+  readonly tracker: ProjectTracker;
+  readonly projectRecords: ProjectRecords;
+  readonly reports: ProjectReports;
+}
+
+/** A project with all its places. It has no secrets. */
+export interface ProjectInspection {
+  readonly name: string;
+  readonly host: string;
+  /** The host and the directory in which its user edits the files. */
+  readonly home: { readonly host: string; readonly directory: string };
+  readonly files: readonly string[];
+  readonly protection: Protection | null;
+  /** What later services say, such as the schedule of its backups. */
+  readonly facts: readonly (readonly [name: string, value: string])[];
+  readonly places: readonly Place[];
+  /** Also those of a project for which nothing was promised. */
+  readonly gaps: readonly Gap[];
+  readonly problems: readonly Gap[];
+  readonly notes: readonly string[];
+}
+
+/** @throws `not_found` if this host has never had a container of the project */
+export async function requireSurvey(
+  ctx: Ctx,
+  { node, records, tracker }: Pick<InspectionDeps, 'node' | 'records' | 'tracker'>,
+  project: string,
+): Promise<Survey> {
+  const survey = await tracker.survey(ctx, parseProjectName(project), {
+    isNamed: true,
+    isPreview: true,
+    scans: true,
+  });
+  if (survey) return survey;
+  throw new AppError(
+    'not_found',
+    `host ${records.nodeName(node)} has no containers of a Compose project ${project}: start it with "docker compose up -d", or check its name with "docker compose ls --all"`,
+  );
+}
+
+export async function inspectProject(
+  ctx: Ctx,
+  deps: InspectionDeps,
+  project: string,
+): Promise<ProjectInspection> {
+  const { node, records, reports } = deps;
+  const { definition, places, state } = await requireSurvey(ctx, deps, project);
+  const { home = node, files, source } = definition.deployment;
+  const { containers } = await observeContainers(ctx, deps, project);
+  const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };
+  const { gaps, isPromised, problems } = reports.reportOn(record);
+  return {
+    name: project,
+    host: records.nodeName(node),
+    home: { host: records.nodeName(home), directory: source.directory },
+    files: files.filter(({ copy, mount }) => copy !== null && mount === undefined).map(({ path }) => path),
+    protection: state.protection ?? null,
+    facts: reports.extensions.flatMap((extension) => extension.reportOn(record).facts),
+    places,
+    gaps: isPromised ? gaps : places.flatMap((place) => gapOf(project, place) ?? []),
+    problems,
+    notes: notesOnDefinition(definition),
+  };
+}
+
+/** Returns what an empty host needs besides the backup, as far as the definition shows it. */
+export function notesOnDefinition({
+  containers,
+  deployment,
+  project,
+}: Omit<Definition, 'networks' | 'volumes'>): string[] {
+  const { buildContexts = [], deleted = [], unsetVariables = [] } = deployment.contents ?? {};
+  const isBuilt = (reference: string) =>
+    buildContexts.length > 0 &&
+    containers.some(({ service }) => new RegExp(`^${project}[-_]${service}(:|$)`).test(reference));
+  const local = deployment.images.filter(
+    ({ digest, reference }) => digest === undefined && !isBuilt(reference),
+  );
+  return [
+    ...(deleted.length > 0
+      ? [`${few(deleted)} no longer exists: snapshots and backups have its last version`]
+      : []),
+    ...(unsetVariables.length > 0
+      ? [
+          `no file sets the variable ${few(unsetVariables, 20)}: if your shell does, move it to .env, which backups have`,
+        ]
+      : []),
+    ...(local.length > 0
+      ? [
+          `no registry is known for the image ${few(local.map(({ reference }) => reference))}: backups have no images, so push or build it`,
+        ]
+      : []),
+  ];
+}
+
+/**
+ * Returns the node that has a project. Like Compose, it prefers this host, unless this one has only a stray
+ * copy.
+ * @throws `conflict` if several other hosts have a project with this name
+ */
+export async function locateProject(ctx: Ctx, deps: InspectionDeps, project: string): Promise<string> {
+  const { files, hosts, node, projectRecords, records, reports, sharesEngine } = deps;
+  const named = projectRecords.known().filter(({ name }) => name === parseProjectName(project));
+  const own = named.find((record) => record.node === node);
+  if (own) return reports.ownerOf(own)?.node ?? node;
+  if ((await observeContainers(ctx, deps, parseProjectName(project))).containers.length > 0) return node;
+  const { damaged, manifests } = await files.list(project);
+  const recorded = named
+    .filter((record) => reports.ownerOf(record) === undefined)
+    .map((record) => record.node);
+  if (manifests.length + damaged.length > 0 && recorded.length === 0) return node;
+  const found = recorded.length > 0 || !sharesEngine ? recorded : (await hosts.search(ctx, project)).nodes;
+  if (found.length <= 1) return found[0] ?? node;
+  throw new AppError(
+    'conflict',
+    `the hosts ${few(found.map((one) => records.nodeName(one)))} have a project ${project}: run the command on the one that you mean`,
+  );
+}

@@ -1,0 +1,55 @@
+/**
+ * The places where a project keeps data, and what protects each. The command uses this module too, so it
+ * imports only types.
+ */
+import type { Place } from './shapes.js';
+
+/** True if a backup reads the place as it is, without a snapshot. */
+export function isBackedUpInPlace({ isLeftOut, kind }: Place): boolean {
+  return !isLeftOut && ['directory', 'local volume', 'project files'].includes(kind);
+}
+
+/** True if containers write there, and a rollback leaves it as it is. */
+export function isLeftBehind({ isLeftOut, kind, mounts }: Place): boolean {
+  const isWritten = mounts.some(({ isReadOnly }) => !isReadOnly);
+  return (
+    !isLeftOut &&
+    isWritten &&
+    ['directory', 'local volume', 'foreign volume', 'borrowed volume'].includes(kind)
+  );
+}
+
+/** Returns what users call a place, such as `directory /srv/shop/data`. */
+export function describePlace({ key, kind, source }: Place): string {
+  if (kind === 'missing file') return source === '' ? 'the Compose files' : source;
+  if (!kind.endsWith('volume')) return source;
+  return key === source ? `volume ${source}` : `the anonymous volume of ${key}`;
+}
+
+/** Data that was promised protection, and has none. */
+export interface Gap {
+  /** Completes a message that starts with "project shop: ". */
+  readonly what: string;
+  readonly todo: string;
+}
+
+/** Returns what keeps a backup from bringing this place back; null if nothing does. */
+export function gapOf(project: string, place: Place): Gap | null {
+  const { database, isLeftOut, key, kind, reason = '', stopsForBackup } = place;
+  const protect = `docker openebs project protect ${project}`;
+  const accept = `To leave it out: ${protect} --exclude ${key}`;
+  const name = describePlace(place);
+  if (isLeftOut) return null;
+  if (kind === 'foreign volume')
+    return { what: `no backup has ${name}, because ${reason}`, todo: `back it up in another way. ${accept}` };
+  if (kind === 'missing file')
+    return {
+      what: `no backup has ${name}, because ${reason}`,
+      todo: `put it on the host of the project. ${accept}`,
+    };
+  if (database === undefined || stopsForBackup || !isBackedUpInPlace(place)) return null;
+  return {
+    what: `backups read the database in ${name} while it runs, so its copy may be unusable`,
+    todo: `turn it into a volume, or let backups stop it: ${protect}`,
+  };
+}

@@ -1,0 +1,168 @@
+/** Finds each place where a project keeps data, from its definition. Pure functions. */
+import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { mountsOf } from '../../../docker/container-spec.js';
+import { isOwnDriver } from '../../../docker/containers.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { isWithin } from '../definition/file-names.js';
+import type { Definition, SavedVolume } from '../manifest.js';
+import type { Place, PlaceMount, ProjectState } from './shapes.js';
+
+/** What the labels of a service say about its data. */
+export interface ServiceLabels {
+  /** The paths in its containers whose data is left out. */
+  readonly excluded: readonly string[];
+  readonly stopsForBackup: boolean;
+}
+
+/** All that decides about the places of a project. */
+export interface PlaceFacts extends Pick<ProjectState, 'databases' | 'protection'> {
+  readonly definition: Omit<Definition, 'networks'>;
+  /** By service. */
+  readonly labels: ReadonlyMap<string, ServiceLabels>;
+}
+
+/** The key of the place that stands for Compose files whose paths are unknown. */
+export const COMPOSE_FILES = 'compose-files';
+
+/**
+ * These paths describe or reach the host itself. A container that can write there keeps no data of its own.
+ */
+const NO_DATA = [
+  /^\/(boot|dev|proc|sys|var\/lock|(var\/)?run(?!\/media\/)|(usr\/)?(s?bin|lib(32|64|x32|exec)?))(\/|$)/,
+  /^\/usr\/(include|src\/(linux[^/]*|kernels)|share\/(zoneinfo|fonts|ca-certificates))(\/|$)/,
+  /^\/(|etc|usr|usr\/src|tmp|var|var\/(lib|log|tmp)|var\/lib\/docker(\/volumes)?)$/,
+  /^\/var\/(lib\/(docker\/(containers|image|overlay2|plugins)|containerd|openebs)|log\/journal)(\/|$)/,
+  /^\/etc\/(localtime|timezone|TZ|passwd|group|shadow|hosts|hostname|machine-id|os-release|resolv\.conf|nsswitch\.conf|ssl\/certs)(\/|$)/,
+  /^\/tmp\/\.X11-unix(\/|$)|\.sock(et)?$/,
+];
+/** A container that only reads these is a monitor, or a shipper of logs. */
+const READ_BY_MONITORS = '/var/log/';
+
+/** Returns the places of a project: those with data first. */
+export function placesOf(facts: PlaceFacts): Place[] {
+  const { containers, volumes, deployment } = facts.definition;
+  const uses = usesOf(containers);
+  const ofVolumes = volumes.map((volume) =>
+    placeOfVolume(facts.definition.project, volume, uses.get(`volume ${volume.name}`)?.mounts ?? []),
+  );
+  const ofPaths = [...uses.values()]
+    .filter(({ type }) => type === 'bind')
+    .map(({ source, mounts }) => ({ kind: kindOfPath(facts, source, mounts), source, key: source, mounts }));
+  const contexts = (deployment.contents?.buildContexts ?? [])
+    .filter((source) => !hasNoData(source))
+    .map((source): Found => ({ kind: 'project files', source, key: source, mounts: [] }));
+  const all = mergeByKey([...ofVolumes, ...ofPaths, ...contexts, ...missingFilesOf(facts.definition)]);
+  const order = (place: Found) => Number(['definition', 'read-only', 'no data'].includes(place.kind));
+  return all.toSorted((one, other) => order(one) - order(other)).map((place) => withAnswers(facts, place));
+}
+
+/**
+ * Returns the paths of the host that all containers mount read-only, and that may have files of the project.
+ */
+export function readOnlyPathsOf(containers: readonly SavedContainer[]): string[] {
+  const paths = [...usesOf(containers).values()].filter(({ type }) => type === 'bind');
+  const written = paths.filter(({ source, mounts }) => isWritten(mounts) && !hasNoData(source));
+  return paths
+    .map(({ source }) => source)
+    .filter((source) => !hasNoData(source) && !source.startsWith(READ_BY_MONITORS))
+    .filter((source) => !written.some((one) => isWithin(source, one.source) || isWithin(one.source, source)));
+}
+
+export function hasNoData(path: string): boolean {
+  return NO_DATA.some((pattern) => pattern.test(path));
+}
+
+type Found = Omit<Place, 'isLeftOut' | 'stopsForBackup'>;
+
+interface Use {
+  readonly type: string;
+  readonly source: string;
+  readonly mounts: PlaceMount[];
+}
+
+/** By type and source. The replicas of a service count once. */
+function usesOf(containers: readonly SavedContainer[]): Map<string, Use> {
+  const uses = new Map<string, Use>();
+  for (const { service, spec } of containers)
+    for (const { type, source, target, isReadOnly } of mountsOf(spec)) {
+      const use = uses.get(`${type} ${source}`) ?? { type, source, mounts: [] };
+      if (!use.mounts.some((one) => one.service === service && one.target === target))
+        use.mounts.push({ service, target, isReadOnly });
+      uses.set(`${type} ${source}`, use);
+    }
+  return uses;
+}
+
+function isWritten(mounts: readonly PlaceMount[]): boolean {
+  return mounts.some(({ isReadOnly }) => !isReadOnly);
+}
+
+function placeOfVolume(project: string, { id, name, spec }: SavedVolume, mounts: PlaceMount[]): Found {
+  const [first] = mounts;
+  const key = first && isAnonymousVolume(name) ? `${first.service}:${first.target}` : name;
+  const place = { source: name, key, mounts };
+  const driver = spec.Driver ?? '';
+  const { device, o = '', type } = spec.DriverOpts ?? {};
+  const owner = labelsOf(spec)[PROJECT_LABEL] ?? project;
+  if (id !== null) return { ...place, kind: 'volume' };
+  if (type === 'tmpfs') return { ...place, kind: 'no data' };
+  const isOnlyRead = owner !== labelsOf(spec)[PROJECT_LABEL] && !isWritten(mounts);
+  if (isOwnDriver(driver) || isOnlyRead || (owner !== project && !isWritten(mounts)))
+    return { ...place, kind: 'borrowed volume' };
+  if (driver !== 'local') return { ...place, kind: 'foreign volume', reason: `it has the driver ${driver}` };
+  if (device === undefined) return { ...place, kind: 'local volume' };
+  const isBound = o.split(',').some((option) => ['bind', 'rbind'].includes(option));
+  if (!isBound) return { ...place, kind: 'local volume', isShare: true };
+  const path = device.replace(/(.)\/+$/, '$1');
+  return { kind: hasNoData(path) ? 'no data' : 'directory', source: path, key: path, mounts, volume: name };
+}
+
+function kindOfPath(
+  { definition }: PlaceFacts,
+  source: string,
+  mounts: readonly PlaceMount[],
+): Place['kind'] {
+  const { files, source: compose } = definition.deployment;
+  if (hasNoData(source)) return 'no data';
+  if (isWritten(mounts)) return 'directory';
+  if (source.startsWith(READ_BY_MONITORS)) return 'no data';
+  if (files.some(({ copy, mount, path }) => copy !== null && [mount, path].includes(source)))
+    return 'definition';
+  return isWithin(source, compose.directory) ? 'project files' : 'read-only';
+}
+
+function missingFilesOf({ deployment: { contents, source } }: PlaceFacts['definition']): Found[] {
+  const place = { kind: 'missing file', mounts: [] as PlaceMount[] } as const;
+  if (source.files.length === 0)
+    return [{ ...place, source: '', key: COMPOSE_FILES, reason: 'no label of its containers names them' }];
+  return (contents?.lacking ?? []).map(({ path, reason }) => ({ ...place, source: path, key: path, reason }));
+}
+
+/** One path can be a build context, a mount, and the directory of a volume. */
+function mergeByKey(places: readonly Found[]): Found[] {
+  return Array.from(Map.groupBy(places, ({ source }) => source).values()).flatMap((same) => {
+    const chosen = ['directory', 'project files'].map((kind) => same.find((one) => one.kind === kind));
+    const first = chosen.find(Boolean) ?? same[0];
+    return first ? { ...first, mounts: same.flatMap(({ mounts }) => mounts) } : [];
+  });
+}
+
+function withAnswers({ databases, labels, protection }: PlaceFacts, place: Found): Place {
+  const { key, mounts, source } = place;
+  const writers = mounts.filter(({ isReadOnly }) => !isReadOnly);
+  const deciding = writers.length > 0 ? writers : mounts;
+  // One service must not leave out what another one keeps there.
+  const isLabeled =
+    deciding.length > 0 &&
+    deciding.every(({ service, target }) => labels.get(service)?.excluded.includes(target));
+  const database = writers.length > 0 && Object.hasOwn(databases, source) ? databases[source] : undefined;
+  const isStoppedByLabel =
+    writers.length > 0 && writers.every(({ service }) => labels.get(service)?.stopsForBackup);
+  return {
+    ...place,
+    ...(database !== undefined && { database }),
+    isLeftOut: isLabeled || protection?.excluded.includes(key) === true,
+    stopsForBackup: isStoppedByLabel || (database !== undefined && protection !== undefined),
+  };
+}

@@ -1,0 +1,84 @@
+/** Looks into directories and local volumes of this host, with plugin/roles/Scan.pm. */
+import { randomBytes } from 'node:crypto';
+import type { Ctx } from '../../../context.js';
+import { type JobMount, type Jobs, MissingSourceError } from '../../../dataplane/jobs/jobs.js';
+import { AppError } from '../../../errors.js';
+import { plain } from '../../../lib/text.js';
+import type { Place } from './shapes.js';
+
+/** What is in a place. */
+export interface Scan {
+  /** `special`: a socket, a pipe or a device. */
+  readonly type: 'directory' | 'file' | 'special';
+  /** What its files occupy, and their number. The scan ends at `MAX_FILES`. */
+  readonly bytes: number;
+  readonly files: number;
+  /** It is the root of a file system, has one below it, or is on a network share. */
+  readonly isMounted: boolean;
+  /** The relative path of a file that only a database has. */
+  readonly database: string | undefined;
+}
+
+/** Scans places, by their sources. One that does not exist is missing from the result. */
+export type Scanner = (ctx: Ctx, places: readonly Place[]) => Promise<ReadonlyMap<string, Scan>>;
+
+/** A scan goes level by level, so it finds a database beside a large library, and ends soon. */
+export const MAX_FILES = 50_000;
+
+/**
+ * Names of files of PostgreSQL, MySQL, MariaDB, MongoDB, LevelDB and its relatives, Lucene, Redis' log,
+ * SQLite and other embedded databases. Windows leaves a `Thumbs.db` among pictures.
+ */
+const DATABASE_FILE = String.raw`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|segments_\w+|appendonly\.aof.*|(?!Thumbs\.db$).+\.(sqlite3?|db3?|mdb|bolt|duckdb|mdf|fdb|tsm))$`;
+
+/** Returns the mount by which a job gets a directory or a local volume. */
+export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, target: string): JobMount {
+  return { source, target, isReadOnly: true, ...(kind === 'local volume' && { isVolume: true }) };
+}
+
+export function createScanner(jobs: Jobs): Scanner {
+  const scan: Scanner = async (ctx, places) => {
+    if (places.length === 0) return new Map();
+    // A single file keeps its name, which may show that it is a database.
+    const mounts = places.map((place, index) =>
+      jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`),
+    );
+    const lines: string[] = [];
+    try {
+      const { code, errors } = await jobs.run(ctx, {
+        name: `scan-${randomBytes(6).toString('hex')}`,
+        command: [...PERL, String(MAX_FILES), DATABASE_FILE, ...mounts.map(({ target }) => target)],
+        mounts,
+        capabilities: ['DAC_OVERRIDE'],
+        onLine: (line) => lines.push(line),
+      });
+      if (code !== 0)
+        throw new AppError('conflict', `cannot look into the directories: ${plain(errors[0] ?? '')}`);
+    } catch (reason) {
+      const others = places.filter(
+        ({ source }) => !(reason instanceof MissingSourceError && source === reason.source),
+      );
+      if (others.length === places.length) throw reason;
+      return scan(ctx, others);
+    }
+    return new Map(places.map(({ source }, index) => [source, parseScan(lines[index] ?? '')]));
+  };
+  return scan;
+}
+
+const PERL = ['perl', '-I/usr/local/lib/openebs', '-MScan', '-e', 'Scan::scan_all(@ARGV)', '--'];
+
+function nameOf({ source }: Place): string {
+  return source.split('/').at(-1) ?? '';
+}
+
+function parseScan(line: string): Scan {
+  const [type, bytes, files, isMounted, hexName = ''] = line.split(' ');
+  return {
+    type: type === 'directory' || type === 'file' ? type : 'special',
+    bytes: Number(bytes),
+    files: Number(files),
+    isMounted: isMounted === '1',
+    database: hexName === '' ? undefined : plain(Buffer.from(hexName, 'hex').toString()).slice(0, 200),
+  };
+}

@@ -1,0 +1,99 @@
+/** What the plugin knows about the data of a project. Nothing here is a secret. */
+import { z } from 'zod';
+
+export const placeMountShape = z.object({ service: z.string(), target: z.string(), isReadOnly: z.boolean() });
+/** How a service uses a place. */
+export type PlaceMount = z.infer<typeof placeMountShape>;
+
+export const placeShape = z.object({
+  /**
+   * - `volume`: an openebs volume of the project.
+   * - `borrowed volume`: it belongs to another project, or the project only reads it.
+   * - `local volume`: one of Docker's own driver, also a network share.
+   * - `foreign volume`: one of any other driver.
+   * - `directory`: a path of the host to which a container can write. It can also be a single file.
+   * - `definition`: a small read-only path. The definition has its files.
+   * - `project files`: a build context, or a large read-only path in the directory of the project.
+   * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
+   * - `missing file`: the definition should have it, and does not.
+   * - `no data`: a socket, a device, a file of the system, or memory.
+   */
+  kind: z.enum([
+    'volume',
+    'borrowed volume',
+    'local volume',
+    'foreign volume',
+    'directory',
+    'definition',
+    'project files',
+    'read-only',
+    'missing file',
+    'no data',
+  ]),
+  /** The name of the volume, or the path on the host. */
+  source: z.string(),
+  /** What users type for it: the source, or `SERVICE:TARGET` for an anonymous volume, whose name changes. */
+  key: z.string(),
+  mounts: z.array(placeMountShape),
+  /** The user does not want it protected. */
+  isLeftOut: z.boolean(),
+  /** Docker mounts this local volume from elsewhere, such as an NFS server. */
+  isShare: z.boolean().optional(),
+  /** For a directory to which a local volume is bound: the name of that volume. */
+  volume: z.string().optional(),
+  /** A file that shows that it has a database. */
+  database: z.string().optional(),
+  /** A backup stops its containers while it reads the place. */
+  stopsForBackup: z.boolean(),
+  /** Why nothing can protect it. */
+  reason: z.string().optional(),
+});
+/** A place where a project keeps data, or that it mounts. */
+export type Place = z.infer<typeof placeShape>;
+
+export const conversionShape = z.object({
+  /** The openebs volume that has the data now. */
+  volume: z.string(),
+  from: z.enum(['directory', 'local volume', 'anonymous volume']),
+  /** The path of the directory, or the name of the volume. */
+  source: z.string(),
+  mounts: z.array(placeMountShape),
+  /** For a local volume that Compose has created: its name in the Compose file. */
+  composeKey: z.string().optional(),
+});
+/** A place that `project protect` has turned into a volume. */
+export type Conversion = z.infer<typeof conversionShape>;
+
+export const protectionShape = z.object({
+  /** When the user has last changed it, RFC 3339. */
+  since: z.string(),
+  /** `snapshots`, and the options of later services, such as `backup`. */
+  options: z.record(z.string(), z.string()),
+  /** The keys of the places that stay as they are. */
+  kept: z.array(z.string()),
+  /** The keys of the places that are left out. */
+  excluded: z.array(z.string()),
+  conversions: z.array(conversionShape),
+  /** The path of the file that tells Compose about the conversions. */
+  override: z.string().optional(),
+});
+/** What the user has asked for with `project protect`. */
+export type Protection = z.infer<typeof protectionShape>;
+
+const hexId = z.string().regex(/^[0-9a-f]{32}$/);
+
+export const projectStateShape = z.object({
+  /** Tells this project from others with its name. It stays the same on another host. */
+  id: hexId,
+  /**
+   * The ID of the project with which its backups began. A restored project has a new ID, but this lineage.
+   */
+  lineage: hexId,
+  protection: protectionShape.optional(),
+  /** The source of a place -> a file that shows that it has a database, as of the last scan. */
+  databases: z.record(z.string(), z.string()),
+  /** When (RFC 3339) and why the last scheduled snapshot was not taken. */
+  snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
+});
+/** What a host remembers about a project besides its definition. */
+export type ProjectState = z.infer<typeof projectStateShape>;

@@ -1,0 +1,135 @@
+/**
+ * Says for the projects of all hosts what was promised, and where that is not kept. It reads only from
+ * memory, so any host can report a project whose host is down.
+ */
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import { ownerOf, type ProjectRecord, type ProjectRecords } from './hosts/records.js';
+import { type Gap, gapOf } from './places/place.js';
+
+/** What a later service, such as backups, promises for projects. */
+export interface ProjectExtension {
+  /**
+   * The options that `project protect -o` takes for it. Each returns the value to store, or throws
+   * `invalid_argument`.
+   */
+  readonly options: Readonly<Record<string, (text: string) => string>>;
+  reportOn(project: ProjectRecord): ExtensionReport;
+}
+
+export interface ExtensionReport {
+  /** True if it runs for the project by a schedule. */
+  readonly isPromised: boolean;
+  /** Lines for `project inspect`. */
+  readonly facts: readonly (readonly [name: string, value: string])[];
+  readonly gaps: readonly Gap[];
+  /** Its other problems, such as a run that has failed. */
+  readonly problems: readonly Gap[];
+}
+
+/** One project of any host, for `status`. */
+export interface ProjectReport {
+  readonly name: string;
+  /** The name of its host. */
+  readonly host: string;
+  readonly hasContainers: boolean;
+  readonly isPromised: boolean;
+  readonly gaps: readonly Gap[];
+  readonly problems: readonly Gap[];
+}
+
+export interface ReportDeps {
+  readonly records: Pick<VolumeRecords, 'nodeName' | 'readableVolume' | 'usedBy'>;
+  readonly projectRecords: Pick<ProjectRecords, 'known'>;
+}
+
+export class ProjectReports {
+  readonly extensions: ProjectExtension[] = [];
+  readonly #deps: ReportDeps;
+
+  constructor(deps: ReportDeps) {
+    this.#deps = deps;
+  }
+
+  all(): ProjectReport[] {
+    return this.#deps.projectRecords.known().map((record) => this.reportOn(record));
+  }
+
+  /** Returns the records of the projects that are on their own hosts, without stray copies. */
+  owners(): ProjectRecord[] {
+    return this.#deps.projectRecords.known().filter((record) => this.ownerOf(record) === undefined);
+  }
+
+  /** Returns the record of the real project if this one is a stray copy. */
+  ownerOf(record: ProjectRecord): ProjectRecord | undefined {
+    return ownerOf(this.#deps.records, record, this.#deps.projectRecords.known());
+  }
+
+  /** Returns the gaps in what was promised. Who has asked for no protection has none. */
+  gapsOf(record: ProjectRecord): readonly Gap[] {
+    return this.reportOn(record).gaps;
+  }
+
+  reportOn(record: ProjectRecord): ProjectReport {
+    const { hasContainers, name, node, places, protection } = record;
+    const known = { name, host: this.#deps.records.nodeName(node), hasContainers };
+    const owner = this.ownerOf(record);
+    if (owner)
+      return { ...known, isPromised: false, gaps: [], problems: this.#problemsOfCopy(record, owner) };
+    const reports = this.extensions.map((extension) => extension.reportOn(record));
+    const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
+    const gaps = [
+      ...places.flatMap((place) => gapOf(name, place) ?? []),
+      ...reports.flatMap((one) => one.gaps),
+    ];
+    return {
+      ...known,
+      isPromised,
+      gaps: isPromised ? [...formerPlacesInUse(record), ...gaps] : [],
+      problems: [...skippedSnapshot(record), ...reports.flatMap(({ problems }) => problems)],
+    };
+  }
+
+  #problemsOfCopy({ hasContainers, name, node, protection }: ProjectRecord, owner: ProjectRecord): Gap[] {
+    const { records } = this.#deps;
+    const [here, there] = [records.nodeName(node), records.nodeName(owner.node)];
+    const stray = {
+      what: `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
+      todo: `on host ${here}: docker compose -p ${name} down`,
+    };
+    const unprotected = {
+      what: `it was protected on host ${here}, and is not on host ${there}, where it runs now`,
+      todo: `on host ${there}: docker openebs project protect ${name}`,
+    };
+    return [...(hasContainers ? [stray] : []), ...(protection && !owner.protection ? [unprotected] : [])];
+  }
+}
+
+/** Notices a start without the override file. */
+function formerPlacesInUse({ name, places, protection }: ProjectRecord): Gap[] {
+  const { conversions = [], override = '' } = protection ?? {};
+  return conversions.flatMap(({ from, mounts, source, volume }) => {
+    const isAtFormerTarget = ({ service, target }: (typeof mounts)[number]) =>
+      mounts.some((one) => one.service === service && one.target === target);
+    const used = places.find((place) =>
+      from === 'directory'
+        ? place.kind === 'directory' && place.source === source
+        : from === 'anonymous volume' && place.key !== place.source && place.mounts.some(isAtFormerTarget),
+    );
+    if (used === undefined) return [];
+    const what = from === 'directory' ? source : `a new volume at ${used.key}`;
+    return {
+      what: `its containers mount ${what}, but the data is in volume ${volume}: Compose has not read ${override}, or that lacks the mount`,
+      todo: `run "docker openebs project protect ${name}", which brings that file up to date, and then "docker compose up -d". If you use --file, name that file last`,
+    };
+  });
+}
+
+function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): Gap[] {
+  if (protection === undefined || snapshotSkip === undefined) return [];
+  return [
+    {
+      what: `its scheduled snapshot was skipped at ${snapshotSkip.at}: ${snapshotSkip.reason}`,
+      todo: `remove the cause, or end the schedule: docker openebs project protect ${name} -o snapshots=none`,
+    },
+  ];
+}

@@ -1,0 +1,110 @@
+/**
+ * Takes the scheduled snapshots of the protected projects of this host.
+ *
+ * INVARIANTS
+ * - The manifests say what is due, so a host that was off takes one snapshot, not all that it has missed.
+ * - A project that does not run gets none, because its older snapshots would expire for copies of the same
+ *   data.
+ * - Nor does one in the middle of an update: a rollback would bring back a mix of both versions.
+ * - Only a new snapshot makes an old one expire.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { duePeriods, parseSchedule, type Schedule as TimeSchedule } from '../../lib/time-schedule.js';
+import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
+import type { ProjectDeps } from './deps.js';
+import type { ProjectRecord } from './hosts/records.js';
+import { ownVolumeNames } from './manifest.js';
+import { observeProject } from './observation.js';
+import type { ProjectService } from './project-service.js';
+import type { ProjectReports } from './reports.js';
+import { removeExpired } from './retention.js';
+import type { ProjectTracker } from './tracker.js';
+
+/** As long as `project snapshot` lets writers wait without a question. */
+export const MAX_SCHEDULED_HOLD_MS = 5000;
+
+export interface SnapshotScheduleDeps {
+  readonly projects: ProjectService;
+  readonly reports: Pick<ProjectReports, 'owners'>;
+  readonly tracker: Pick<ProjectTracker, 'change'>;
+  /** @throws `no_space` unless a snapshot of this volume leaves its pool room for other things */
+  readonly checkRoutineSpace: (ctx: Ctx, volume: string) => Promise<void>;
+}
+
+export class ProjectSnapshotSchedules implements Schedule {
+  readonly what = 'follow the snapshot schedule of a project';
+  readonly slotMs = 300_000;
+  readonly #parts: SnapshotScheduleDeps;
+  readonly #deps: ProjectDeps;
+
+  constructor(parts: SnapshotScheduleDeps) {
+    this.#parts = parts;
+    this.#deps = parts.projects.deps;
+  }
+
+  subjects(): string[] {
+    return this.#scheduled().map(({ name }) => name);
+  }
+
+  /** Checking hourly is enough, because every period starts on the hour. */
+  dueRun(name: string): DueRun | null {
+    const record = this.#scheduled().find((one) => one.name === name);
+    if (record === undefined) return null;
+    return {
+      period: 'hourly',
+      settings: record.protection?.since ?? '',
+      run: (ctx) => this.#run(ctx, record),
+    };
+  }
+
+  #scheduled(): ProjectRecord[] {
+    return this.#parts.reports
+      .owners()
+      .filter((one) => one.node === this.#deps.node && one.hasContainers && scheduleOf(one).size > 0);
+  }
+
+  async #run(ctx: Ctx, record: ProjectRecord): Promise<Outcome> {
+    const { projects, tracker } = this.#parts;
+    const { name } = record;
+    if (await projects.locks.running(ctx, name)) return 'postponed';
+    const error = await this.#follow(ctx, name).then(
+      () => undefined,
+      (reason: unknown) => AppError.from(reason),
+    );
+    ctx.signal.throwIfAborted();
+    if (error?.code === 'in_use') return 'postponed';
+    const snapshotSkip = error && { at: new Date().toISOString(), reason: error.message };
+    if (snapshotSkip ?? record.snapshotSkip)
+      await tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
+    return snapshotSkip ? 'failed' : 'done';
+  }
+
+  async #follow(ctx: Ctx, project: string): Promise<void> {
+    const { checkRoutineSpace, projects } = this.#parts;
+    const deps = this.#deps;
+    // Any host can write a record, so the schedule that deletes comes from the file of this host.
+    const readSchedule = async () => scheduleOf((await deps.files.findState(project)) ?? {});
+    const { manifests } = await deps.files.list(project);
+    const taken = manifests.filter(({ kind, state }) => kind === 'schedule' && state === 'complete');
+    const periods = duePeriods(await readSchedule(), taken, new Date());
+    if (periods.length === 0) return;
+    const objects = await observeProject(ctx, deps, project);
+    if (!objects.containers.some(({ wasRunning }) => wasRunning)) return;
+    for (const volume of ownVolumeNames(objects)) await checkRoutineSpace(ctx, volume);
+    const { operation } = await projects.snapshot(ctx, {
+      project,
+      periods,
+      maxHoldMs: MAX_SCHEDULED_HOLD_MS,
+    });
+    const { state, error } = await deps.operations.awaitEnd(ctx, operation);
+    if (state !== 'succeeded') throw new AppError('conflict', error || 'the snapshot was canceled');
+    await projects.locks.run(ctx, project, async () =>
+      removeExpired(ctx, deps, project, await readSchedule()),
+    );
+  }
+}
+
+function scheduleOf({ protection }: Pick<ProjectRecord, 'protection'>): TimeSchedule {
+  return parseSchedule(protection?.options['snapshots'] ?? '') ?? new Map();
+}

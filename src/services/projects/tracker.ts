@@ -1,0 +1,291 @@
+/**
+ * Follows the projects of this host that have an openebs volume, or that root has named in a command. It
+ * captures their definitions after each `compose up`, and publishes their places.
+ *
+ * INVARIANTS
+ * - It reads no file of any other project, because any host can ask for the backup of a project.
+ * - The protection of a project follows its volumes to another host.
+ * - While no container is created or removed, it reads only from memory.
+ */
+import { randomBytes } from 'node:crypto';
+import type { Notifications } from '../../cluster/notifications/notifications.js';
+import type { Ctx } from '../../context.js';
+import { projectFilter } from '../../docker/client.js';
+import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
+import { pluginVolumesOf } from '../../docker/containers.js';
+import type { StreamItem } from '../../docker/docker-event.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
+import { asText } from '../../lib/json.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { WorkQueue } from '../../lib/work-queue.js';
+import type { ProjectHostDeps } from './host-deps.js';
+import type { Definitions } from './definition/definitions.js';
+import {
+  copiesOf,
+  ownerOf,
+  type ProjectRecord,
+  type ProjectRecords,
+  type ProjectSummary,
+} from './hosts/records.js';
+import { type Definition, isProjectName, ownVolumeNames } from './manifest.js';
+import { observeProject } from './observation.js';
+import { isBackedUpInPlace } from './places/place.js';
+import { placesOf, type ServiceLabels } from './places/places.js';
+import type { Scan, Scanner } from './places/scan.js';
+import type { Place, ProjectState } from './places/shapes.js';
+import type { ProjectReports } from './reports.js';
+
+export interface TrackerDeps extends ProjectHostDeps {
+  readonly definitions: Definitions;
+  readonly projectRecords: ProjectRecords;
+  readonly reports: Pick<ProjectReports, 'gapsOf'>;
+  readonly scan: Scanner;
+  readonly notifications: Pick<Notifications, 'send'>;
+  /** The setting CLUSTER_API of this host. */
+  readonly sharesEngine: boolean;
+}
+
+/** A project of this host, with each place where it keeps data. */
+export interface Survey {
+  readonly definition: Definition;
+  readonly state: ProjectState;
+  readonly places: readonly Place[];
+  /** By the source of a place. Empty unless the caller has asked for a scan. */
+  readonly scans: ReadonlyMap<string, Scan>;
+}
+
+export interface SurveyOptions {
+  /** Root on this host has named the project, so it counts even without an openebs volume. */
+  readonly isNamed?: boolean;
+  /**
+   * With `isNamed`: the host does not follow the project from now on, so other hosts cannot have it backed
+   * up.
+   */
+  readonly isPreview?: boolean;
+  /** Also looks into its directories and local volumes, in a job. */
+  readonly scans?: boolean;
+}
+
+/** Has the paths in a container whose data is left out, with commas between them. */
+const EXCLUDE_LABEL = 'openebs.exclude';
+const STOP_LABEL = 'docker-volume-backup.stop-during-backup';
+/** The key that asks for a search among all containers. No project has this name. */
+const ALL = '*';
+/** Compose creates the containers of a project within a moment. */
+const DEBOUNCE_MS = 1500;
+
+export class ProjectTracker {
+  readonly #deps: TrackerDeps;
+  readonly #queue: WorkQueue;
+  readonly #locks = new KeyedMutex();
+  /** The projects for which this process has written a record. */
+  readonly #published = new Set<string>();
+
+  constructor(life: Ctx, deps: TrackerDeps) {
+    this.#deps = deps;
+    this.#queue = new WorkQueue(life, {
+      what: 'read the definition of a project',
+      run: (key) => (key === ALL ? this.#addAll(life) : this.survey(life, key)).then(() => null),
+      concurrency: 1,
+      slotMs: 60_000,
+      debounceMs: DEBOUNCE_MS,
+    });
+    this.#queue.add(ALL);
+  }
+
+  onEvent(item: StreamItem): void {
+    if (item.kind === 'gap' && item.gap.reason !== 'renewed') this.#queue.add(ALL);
+    if (item.kind !== 'event' || item.event.type !== 'container') return;
+    const { action, attributes } = item.event;
+    const project = attributes[PROJECT_LABEL] ?? '';
+    if (['create', 'destroy'].includes(action) && isProjectName(project)) this.#queue.add(project);
+  }
+
+  /** Looks again at the projects whose record is lost, or that another host has too. */
+  check(): void {
+    const { node, projectRecords } = this.#deps;
+    const all = projectRecords.known();
+    const own = all.filter((record) => record.node === node);
+    for (const name of this.#published) if (!own.some((one) => one.name === name)) this.#queue.add(name);
+    for (const record of own)
+      if (this.#hasLeft(record) || this.#predecessorOf(record) || this.#hasLostVolume(record))
+        this.#queue.add(record.name);
+  }
+
+  /** Captures and publishes a project. Returns null if this host does not follow it. */
+  survey(ctx: Ctx, project: string, options: SurveyOptions = {}): Promise<Survey | null> {
+    return this.#locks.run(project, ctx.signal, () => this.#survey(ctx, project, options));
+  }
+
+  /** Changes the state of a project, also of one that has no containers yet, and publishes it. */
+  async change(ctx: Ctx, project: string, change: (now: ProjectState) => ProjectState): Promise<void> {
+    const { files } = this.#deps;
+    await this.#locks.run(project, ctx.signal, async () => {
+      await files.saveState(project, change((await files.findState(project)) ?? newState()));
+    });
+    // The queue retries, so shared state that is unavailable does not fail the change.
+    await this.survey(ctx, project).catch(() => {
+      this.#queue.add(project);
+    });
+  }
+
+  /** Returns the places of a definition, without a change of anything. */
+  async placesOf(ctx: Ctx, definition: Omit<Definition, 'networks'>, state?: ProjectState): Promise<Place[]> {
+    const { databases = {}, protection } =
+      state ?? (await this.#deps.files.findState(definition.project)) ?? {};
+    const labels = new Map<string, ServiceLabels>();
+    for (const container of definition.containers)
+      labels.set(container.service, await this.#labelsOf(ctx, container));
+    return placesOf({ definition, databases, protection, labels });
+  }
+
+  async #addAll(ctx: Ctx): Promise<void> {
+    const { engine, files, node, projectRecords } = this.#deps;
+    const users = (await engine.userContainers(ctx)).filter(({ volumes }) => volumes.length > 0);
+    const recorded = projectRecords.known().filter((record) => record.node === node);
+    const names = [...users.map(({ project = '' }) => project), ...recorded.map(({ name }) => name)];
+    for (const name of [...names, ...(await files.projects())].filter(isProjectName)) this.#queue.add(name);
+  }
+
+  async #survey(
+    ctx: Ctx,
+    project: string,
+    { isNamed = false, isPreview = false, scans }: SurveyOptions,
+  ): Promise<Survey | null> {
+    const { definitions, engine, files, node } = this.#deps;
+    const stored = await files.findState(project);
+    const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, project));
+    const definition = isFollowed || isNamed ? await definitions.capture(ctx, project) : null;
+    if (definition === null) return this.#withdraw(ctx, project).then(() => null);
+    let state = stored ?? newState();
+    let places = await this.placesOf(ctx, definition, state);
+    const hasContainers = (await engine.labeledContainers(ctx, project)).length > 0;
+    const record = { ...summaryOf(project, state, places), hasContainers, node };
+    if (this.#hasLeft(record)) return this.#forget(ctx, project).then(() => null);
+    const predecessor = this.#predecessorOf(record);
+    if (predecessor)
+      state = {
+        ...state,
+        id: predecessor.id,
+        lineage: predecessor.lineage,
+        protection: predecessor.protection,
+      };
+    const found = scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
+    if (scans) state = { ...state, databases: databasesOf(found) };
+    places = await this.placesOf(ctx, definition, state);
+    if (!isFollowed) return { definition, state, places, scans: found };
+    if (JSON.stringify(state) !== JSON.stringify(stored)) await files.saveState(project, state);
+    const isInUse = hasContainers || state.protection !== undefined || ownVolumeNames(definition).length > 0;
+    if (isInUse) await this.#publish(ctx, { ...summaryOf(project, state, places), hasContainers });
+    else await this.#withdraw(ctx, project);
+    return { definition, state, places, scans: found };
+  }
+
+  /** For the job, Docker would create a local volume that is missing. */
+  async #scan(ctx: Ctx, places: readonly Place[]): Promise<ReadonlyMap<string, Scan>> {
+    const { engine, scan } = this.#deps;
+    const local = (await engine.list(ctx, 'volumes', { driver: ['local'] })).map(({ Name }) => Name);
+    const isMissing = ({ kind, source }: Place) => kind === 'local volume' && !local.includes(source);
+    return scan(
+      ctx,
+      places.filter((place) => isBackedUpInPlace(place) && !isMissing(place)),
+    );
+  }
+
+  /** A label of a volume proves nothing: any host can restore a volume with the label of any project. */
+  async #mountsVolume(ctx: Ctx, project: string): Promise<boolean> {
+    const listed = await this.#deps.engine.list(ctx, 'containers', projectFilter(project));
+    if (listed.every((container) => pluginVolumesOf(container).length === 0)) return false;
+    const { volumes } = await observeProject(ctx, this.#deps, project);
+    return volumes.some(({ id, isMounted }) => id !== null && isMounted);
+  }
+
+  /** True if the project is on another host now, which has its protection. */
+  #hasLeft(record: ProjectRecord): boolean {
+    const { projectRecords, records, sharesEngine } = this.#deps;
+    const owner = ownerOf(records, record, projectRecords.known());
+    const isTakenOver = record.protection === undefined || (sharesEngine && owner?.id === record.id);
+    return !record.hasContainers && owner !== undefined && isTakenOver;
+  }
+
+  /**
+   * Returns the record of the host from which the project has come, unless this one has its state already.
+   */
+  #predecessorOf(record: ProjectRecord): ProjectRecord | undefined {
+    const { node, projectRecords, records, sharesEngine } = this.#deps;
+    if (!sharesEngine || record.protection !== undefined) return undefined;
+    const all = [...projectRecords.known().filter((one) => one.node !== node), record];
+    return copiesOf(record, all).find(
+      (other) => other.protection && other.id !== record.id && ownerOf(records, other, all) === record,
+    );
+  }
+
+  /** Docker's event for a removed volume does not name its project. */
+  #hasLostVolume({ places }: ProjectRecord): boolean {
+    const { records } = this.#deps;
+    return (
+      records.current &&
+      places.some(({ kind, source }) => kind === 'volume' && !records.readableVolume(source))
+    );
+  }
+
+  async #publish(ctx: Ctx, summary: ProjectSummary): Promise<void> {
+    const { node, notifications, projectRecords, reports } = this.#deps;
+    const former = await projectRecords.change(ctx, summary.name, () => summary);
+    this.#published.add(summary.name);
+    const textsOf = (one: ProjectSummary) => reports.gapsOf({ ...one, node }).map(({ what }) => what);
+    const added = textsOf(summary).filter((what) => !(former && textsOf(former).includes(what)));
+    if (added.length === 0) return;
+    const text = `Project ${summary.name}: ${added.join('. Also, ')}. "docker openebs status" says what to do.`;
+    await notifications.send(ctx, { outcome: 'failure', text, otherProblems: [] });
+  }
+
+  async #withdraw(ctx: Ctx, project: string): Promise<void> {
+    const { node, projectRecords } = this.#deps;
+    const isRecorded = projectRecords.known().some((one) => one.node === node && one.name === project);
+    if (isRecorded || this.#published.has(project))
+      await projectRecords.change(ctx, project, () => undefined);
+    this.#published.delete(project);
+  }
+
+  async #forget(ctx: Ctx, project: string): Promise<void> {
+    await this.#deps.files.forget(project);
+    await this.#withdraw(ctx, project);
+  }
+
+  /** An image must not be able to keep its own data out of the backups. */
+  async #labelsOf(ctx: Ctx, { image, spec }: SavedContainer): Promise<ServiceLabels> {
+    const labels = labelsOf(spec);
+    const isLabeled = EXCLUDE_LABEL in labels || STOP_LABEL in labels;
+    const inspected = isLabeled ? await this.#deps.engine.inspect(ctx, 'images', image.id) : null;
+    const own = (name: string) =>
+      inspected && labelsOf(inspected)[name] !== labels[name] ? asText(labels[name]) : '';
+    return {
+      excluded: own(EXCLUDE_LABEL)
+        .split(',')
+        .map((target) => target.trim().replace(/(.)\/+$/, '$1')),
+      stopsForBackup: !['', 'false'].includes(own(STOP_LABEL)),
+    };
+  }
+}
+
+function newState(): ProjectState {
+  const id = randomBytes(16).toString('hex');
+  return { id, lineage: id, databases: {} };
+}
+
+function summaryOf(
+  name: string,
+  state: ProjectState,
+  places: readonly Place[],
+): Omit<ProjectSummary, 'hasContainers'> {
+  const { id, lineage, protection, snapshotSkip } = state;
+  const withData = places.filter(({ kind }) => !['definition', 'read-only', 'no data'].includes(kind));
+  return { name, id, lineage, protection, snapshotSkip, places: withData };
+}
+
+function databasesOf(scans: ReadonlyMap<string, Scan>): ProjectState['databases'] {
+  return Object.fromEntries(
+    [...scans].flatMap(([source, { database }]) => (database ? [[source, database]] : [])),
+  );
+}

@@ -1,0 +1,55 @@
+/** The small files of a host in memory. */
+import { AppError } from '../../../../src/errors.js';
+import type { ProjectDisk } from '../../../../src/services/projects/definition/disk.js';
+import { type SavedFile, textOf } from '../../../../src/services/projects/manifest.js';
+
+export class FakeDisk implements ProjectDisk {
+  /** Path -> content. */
+  readonly files: Map<string, string>;
+  /** The paths in `files` that root may not read. */
+  readonly unreadable = new Set<string>();
+
+  /** The path of a symbolic link -> where it leads. Only `realPathOf` follows these. */
+  readonly links = new Map<string, string>();
+
+  constructor(files = new Map<string, string>()) {
+    this.files = files;
+  }
+
+  readFile(_ctx: unknown, file: string, maxBytes: number): Promise<SavedFile | null> {
+    if (this.unreadable.has(file))
+      return Promise.reject(
+        new AppError('conflict', `cannot read ${file} completely: let root on its host read it`),
+      );
+    const isTooLarge = Buffer.byteLength(this.files.get(file) ?? '') > maxBytes;
+    return Promise.resolve(isTooLarge ? null : this.#saved(file));
+  }
+
+  readSmall(_ctx: unknown, top: string, maxBytes: number): Promise<readonly SavedFile[] | 'missing' | null> {
+    const found = [...this.files].filter(([file]) => file === top || file.startsWith(`${top}/`));
+    if (found.length === 0) return Promise.resolve('missing');
+    const isTooLarge = Buffer.byteLength(found.map(([, text]) => text).join('')) > maxBytes;
+    return Promise.resolve(isTooLarge ? null : found.map(([file]) => this.#saved(file)));
+  }
+
+  realPathOf(_ctx: unknown, file: string): Promise<string> {
+    const [link = '', target = ''] = [...this.links].find(([one]) => `${file}/`.startsWith(`${one}/`)) ?? [];
+    return Promise.resolve(target + file.slice(link.length));
+  }
+
+  write(_ctx: unknown, file: SavedFile): Promise<void> {
+    if (file.copy === null) this.files.delete(file.path);
+    else this.files.set(file.path, textOf(file));
+    return Promise.resolve();
+  }
+
+  #saved(path: string): SavedFile {
+    const text = this.files.get(path);
+    const directory = { mode: 0o755, uid: 0, gid: 0 };
+    const copy =
+      text === undefined
+        ? null
+        : { mode: 0o640, uid: 5, gid: 6, base64: Buffer.from(text).toString('base64'), directory };
+    return { path, realPath: path, copy };
+  }
+}

@@ -1,0 +1,80 @@
+/** Connects the real parts that follow the projects of one host to its fakes. */
+import { join } from 'node:path';
+import type { State } from '../../../../src/cluster/state/state.js';
+import type { Ctx } from '../../../../src/context.js';
+import type { DockerClient } from '../../../../src/docker/client.js';
+import { Definitions } from '../../../../src/services/projects/definition/definitions.js';
+import type { ProjectDisk } from '../../../../src/services/projects/definition/disk.js';
+import {
+  createProjectRecords,
+  type ProjectRecords,
+} from '../../../../src/services/projects/hosts/records.js';
+import { ManifestFiles } from '../../../../src/services/projects/manifest-files.js';
+import type { Scan } from '../../../../src/services/projects/places/scan.js';
+import { ProjectReports } from '../../../../src/services/projects/reports.js';
+import { ProjectTracker } from '../../../../src/services/projects/tracker.js';
+import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+
+export interface TrackedHost {
+  readonly node: string;
+  readonly records: VolumeRecords;
+  readonly state: State;
+  readonly engine: DockerClient;
+  readonly disk: ProjectDisk;
+  /** The state directory. */
+  readonly directory: string;
+  /** Returns null for a place that does not exist. By default, each is a small directory. */
+  readonly scanOf?: (source: string) => Partial<Scan> | null;
+  /** Gets the text of each notification. */
+  readonly notify?: (text: string) => void;
+  readonly sharesEngine?: boolean;
+}
+
+export interface Tracking {
+  readonly files: ManifestFiles;
+  readonly definitions: Definitions;
+  readonly projectRecords: ProjectRecords;
+  readonly reports: ProjectReports;
+  readonly tracker: ProjectTracker;
+}
+
+/** The tracker gets no events, so it looks at a project only when a test or a command asks. */
+export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
+  const { disk, engine, node, records, scanOf = () => ({}), sharesEngine = true, state } = host;
+  const files = new ManifestFiles(join(host.directory, 'projects'));
+  const definitions = new Definitions({
+    engine,
+    files,
+    node,
+    records,
+    disk,
+    readOn: () => Promise.resolve(null),
+  });
+  const projectRecords = createProjectRecords({ node, state, cache: records.cache });
+  const reports = new ProjectReports({ records, projectRecords });
+  const small: Scan = { type: 'directory', bytes: 4096, files: 1, isMounted: false, database: undefined };
+  const tracker = new ProjectTracker(
+    { ...ctx, signal: AbortSignal.abort() },
+    {
+      engine,
+      files,
+      node,
+      records,
+      definitions,
+      projectRecords,
+      reports,
+      sharesEngine,
+      scan: (_ctx, places) =>
+        Promise.resolve(
+          new Map(
+            places.flatMap(({ source }) => {
+              const found = scanOf(source);
+              return found ? [[source, { ...small, ...found }] as const] : [];
+            }),
+          ),
+        ),
+      notifications: { send: (_ctx, { text }) => Promise.resolve(host.notify?.(text)) },
+    },
+  );
+  return { files, definitions, projectRecords, reports, tracker };
+}

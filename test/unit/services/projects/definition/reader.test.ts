@@ -1,0 +1,120 @@
+/** Which files belong to a project. */
+import { expect, it } from 'vitest';
+import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
+import { interpolate, withEnvFiles } from '../../../../../src/services/projects/definition/variables.js';
+import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
+import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+
+const source = { directory: '/home/ada/shop', files: ['/home/ada/shop/compose.yaml'], envFiles: [] };
+const absolute = (name: string) => new URL(name, `file://${source.directory}/`).pathname;
+
+async function read(
+  files: Record<string, string>,
+  mounted: string[] = [],
+  earlier: readonly SavedFile[] = [],
+) {
+  const disk = new FakeDisk(new Map(Object.entries(files).map(([name, text]) => [absolute(name), text])));
+  const found = await readProjectFiles(
+    ctx,
+    disk,
+    { source, mounted: mounted.map(absolute), more: [] },
+    earlier,
+  );
+  return { ...found, kept: found.files.filter(({ copy }) => copy !== null).map(({ path }) => path) };
+}
+
+it('finds all that a project includes, extends and names', async () => {
+  const files = {
+    'compose.yaml': `
+      include:
+        - db/compose.yaml
+        - { path: [mail/a.yaml, mail/b.yaml], project_directory: mail/root, env_file: mail.env }
+      services:
+        web:
+          extends: { file: ../common/base.yaml, service: web }
+          env_file: ['env/\${STAGE}.env', { path: optional.env, required: false }]
+          build: { context: ./proxy, dockerfile: ../Dockerfile.proxy }
+          profiles: [front]
+        worker: { build: 'https://example.com/worker.git', label_file: labels }
+      secrets: { key: { file: ~/keys/shop } }
+      configs: { site: { file: '\${SITE:-site.conf}' } }`,
+    '.env': 'STAGE=${KIND}-1\nKIND=prod',
+    'db/compose.yaml': 'services: { db: { env_file: "${NAME}.env" } }',
+    'db/.env': 'NAME=postgres',
+    'db/postgres.env': '',
+    'mail/a.yaml': 'services: { mail: { env_file: a.env } }',
+    'mail/b.yaml': '',
+    'mail/root/a.env': '',
+    'mail.env': '',
+    '../common/base.yaml': 'services: { web: { env_file: base.env } }',
+    '../common/base.env': '',
+    'env/prod-1.env': '',
+    'Dockerfile.proxy': '',
+    labels: '',
+    '../keys/shop': '',
+    'site.conf': '',
+  };
+  const { contents, kept } = await read({ ...files, 'notes.txt': '' });
+  expect(kept.toSorted()).toEqual(Object.keys(files).map(absolute).toSorted());
+  expect(contents).toMatchObject({ buildContexts: [absolute('proxy')], lacking: [], unsetVariables: [] });
+  expect(contents?.services).toContainEqual({ name: 'web', profiles: ['front'] });
+});
+
+it('names what it cannot keep, and the variables that only a shell can have set', async () => {
+  const compose = `
+    include: [gone.yaml]
+    services: { web: { env_file: ['$SECRETS/web.env', large.env], environment: { A: '\${PASSWORD}', B: '$$literal' } } }
+    # $COMMENT`;
+  const { contents } = await read({ 'compose.yaml': compose, 'large.env': 'x'.repeat(2 ** 21) });
+  expect(contents?.lacking.map(({ path }) => path).toSorted()).toEqual([
+    '$SECRETS/web.env',
+    absolute('gone.yaml'),
+    absolute('large.env'),
+  ]);
+  expect(contents?.unsetVariables).toEqual(['SECRETS', 'PASSWORD']);
+});
+
+it('keeps small read-only mounts, and leaves large ones to the backup', async () => {
+  const files = {
+    'compose.yaml': '',
+    'conf.d/a': 'a',
+    '/srv/certs/x.pem': 'pem',
+    'html/film': 'x'.repeat(2 ** 20 + 1),
+  };
+  const found = await read(files, ['conf.d', '/srv/certs/x.pem', 'html']);
+  expect(found.files.filter(({ mount }) => mount).map(({ path }) => path)).toEqual([
+    absolute('conf.d/a'),
+    '/srv/certs/x.pem',
+  ]);
+});
+
+it('outlives a deleted directory, but not an override file that the user has removed', async () => {
+  const files = { 'compose.yaml': 'include: [db.yaml]', 'db.yaml': '', '.env': 'A=1', 'conf.d/a': 'a' };
+  const before = await read({ ...files, 'compose.override.yaml': '' }, ['conf.d']);
+  const after = await read({}, ['conf.d'], before.files);
+  expect(after.kept.toSorted()).toEqual(Object.keys(files).map(absolute).toSorted());
+  expect(after.contents).toMatchObject({
+    lacking: [],
+    deleted: ['.env', 'compose.yaml', 'db.yaml', 'conf.d'].map(absolute),
+  });
+});
+
+it('ends with files that include each other, and with an alias that contains itself', async () => {
+  const { kept } = await read({
+    'compose.yaml': 'include: [a.yaml, b.yaml]',
+    'a.yaml': 'include: [compose.yaml]',
+    'b.yaml': 'x: &x [*x]',
+  });
+  expect(kept).toHaveLength(3);
+});
+
+it.each([
+  ['$A ${A} $$A', 'a a $A'],
+  ['${EMPTY:-x} ${EMPTY-x} ${UNSET-x} ${A:-x}', 'x  x a'],
+  ['${A:+x}${EMPTY:+x}${UNSET:-${A}/b}', 'xa/b'],
+  ['${A:?must be set} ${LOOP}', 'a '],
+])('interpolates %s', (text, expected) => {
+  const variables = withEnvFiles(new Map([['A', 'a']]), ['A=other\nEMPTY=\nLOOP=$LOOP']);
+  expect(interpolate(text, variables, () => undefined)).toBe(expected);
+});

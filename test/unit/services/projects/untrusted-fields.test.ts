@@ -1,0 +1,12 @@
+import { projectListRecord } from '../../../../src/services/projects/hosts/records.js';
+import { testUntrustedFields } from '../../../support/untrusted-fields.js';
+
+testUntrustedFields({
+  sources: 'src/services/projects/**/*.ts',
+  records: { projectList: projectListRecord },
+  kinds: {},
+  harmless: {
+    projectList:
+      'node name id lineage since options at reason service target key volume database composeKey kept excluded',
+  },
+});
