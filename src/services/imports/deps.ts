@@ -4,6 +4,11 @@ import type { Operations } from '../../operations/operations.js';
 import type { Populator } from '../../operations/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { ProjectDisk } from '../projects/definition/disk.js';
+import type { ProjectDeps } from '../projects/deps.js';
+import type { ProjectLocks } from '../projects/project-locks.js';
+import type { ProjectReports } from '../projects/reports.js';
+import type { ProjectTracker } from '../projects/tracker.js';
 import type { Directories } from './directories.js';
 
 export interface ImportDeps extends Pick<
@@ -16,4 +21,12 @@ export interface ImportDeps extends Pick<
   readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;
+  readonly disk: Pick<ProjectDisk, 'readFile' | 'realPathOf' | 'write'>;
+  readonly tracker: ProjectTracker;
+}
+
+export interface ProtectionDeps extends ImportDeps, Pick<ProjectDeps, 'definitions' | 'files' | 'snapshots'> {
+  readonly projects: ProjectDeps;
+  readonly locks: ProjectLocks;
+  readonly reports: Pick<ProjectReports, 'extensions' | 'ownerOf'>;
 }

@@ -39,6 +39,11 @@ export interface CopySource {
   readonly identity: string;
   /** The local volume that has the directory. Docker cannot remove it while the job runs. */
   readonly volume: string | undefined;
+  /**
+   * The job reads that volume through its driver. `directory` is then only its name, and `identity` is
+   * ignored.
+   */
+  readonly isVolumeItself?: boolean;
 }
 
 /** An original, and the path of its copy on the host. */
@@ -60,6 +65,12 @@ export interface DirectoryPair {
 export type Equality = 'times' | 'contents';
 
 /**
+ * With `changedSince`, all files count by their times, and those by their bytes that have changed in either
+ * directory since then. It is in milliseconds since 1970.
+ */
+export type Comparison = Equality | { readonly changedSince: number };
+
+/**
  * Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory
  * does not exist, or if an origin has another identity.
  */
@@ -74,7 +85,23 @@ export interface Directories {
    */
   copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
-  compare(ctx: Ctx, pair: CopyPair, equality: Equality): Promise<string | null>;
+  compare(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<string | null>;
+  /** Writes the cached changes of its file system to the disk. */
+  flush(ctx: Ctx, directory: string): Promise<void>;
+  /** Creates a directory that only root can enter, unless it exists. Its parent must exist. */
+  create(ctx: Ctx, directory: string): Promise<void>;
+  /** Deletes what `create` has made, with its files. */
+  discard(ctx: Ctx, directory: string): Promise<void>;
+  /**
+   * Renames a directory within its parent, and leaves a link that leads nowhere. So no container can start
+   * with it. The target of the link names the volume.
+   */
+  retire(ctx: Ctx, pair: DirectoryPair, volume: string): Promise<void>;
+  /**
+   * Renames `from` within its parent, in place of such a link or of an empty directory. Does nothing if
+   * `from` does not exist.
+   */
+  replaceLink(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /**
    * Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not
    * exist.
@@ -137,6 +164,30 @@ const PUT_BACK = `${EXISTS}
     rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
+/** Nothing can create this path: /proc takes no new entries. */
+const LINK_PREFIX = '/proc/moved-to-openebs-volume/';
+const IS_LINK = `is_link() { case $(readlink "$1") in ${LINK_PREFIX}*) ;; *) return 1 ;; esac; }`;
+/** A container that starts between the two steps makes an empty directory. */
+const RETIRE = `${EXISTS}; ${IS_LINK}
+  exists "$2" || mv --no-copy -T "$1" "$2"
+  if ! is_link "$1"; then
+    if exists "$1"; then rmdir "$1"; fi
+    ln -sT "${LINK_PREFIX}$3" "$1"
+  fi
+  sync /parent`;
+const REPLACE_LINK = `${EXISTS}; ${IS_LINK}
+  if exists "$1"; then
+    if is_link "$2"; then rm "$2"; elif exists "$2"; then rmdir "$2"; fi
+    mv --no-copy -T "$1" "$2"
+  fi
+  sync /parent`;
+/**
+ * Lists the files that have changed on either side, and runs the rest of the arguments once for all, and once
+ * for them.
+ */
+const CHANGED = `since=$1; shift
+  for side in /from /to; do find "$side" -type f -newerct "@$since" -printf '%P\\0' || exit; done >/tmp/changed
+  "$@" && exec "$@" --checksum --from0 --files-from=/tmp/changed --ignore-missing-args`;
 const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n 's,^/from/,,p' | sort -u`;
 /** Uses the type of the file system instead of the device number, which can change with each boot. */
 const IDENTITY = `"$(stat -f -c %t /from) $(stat -c %i-%.9W /from) $(${MOUNTS} | cksum)"`;
@@ -211,11 +262,15 @@ export class JobDirectories implements Directories {
     throw failure(`cannot copy ${directory}`, end);
   }
 
-  async compare(ctx: Ctx, pair: CopyPair, equality: Equality): Promise<string | null> {
+  async compare(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<string | null> {
     const differing: string[] = [];
+    const rsync =
+      typeof comparison === 'string'
+        ? [...RSYNC, BY[comparison]]
+        : ['sh', '-c', CHANGED, 'import', (comparison.changedSince / 1000).toFixed(3), ...RSYNC, BY.times];
     const end = await this.#runIfSame(ctx, pair.from, {
       // With %i, rsync also names files of which only an attribute differs.
-      command: [...RSYNC, BY[equality], '--dry-run', '--out-format=%i %n'],
+      command: [...rsync, '--dry-run', '--out-format=%i %n'],
       mounts: mountsOf(pair, true),
       capabilities: READING,
       onLine(line) {
@@ -224,6 +279,31 @@ export class JobDirectories implements Directories {
     });
     if (end.code !== 0 && end.code !== VANISHED) throw failure(`cannot compare ${pair.from.directory}`, end);
     return differing[0] ?? (end.code === VANISHED ? '.' : null);
+  }
+
+  async flush(ctx: Ctx, directory: string): Promise<void> {
+    const end = await this.#run(ctx, {
+      command: ['sync', '--file-system', '/from'],
+      mounts: [{ source: directory, target: '/from', isReadOnly: true }],
+      capabilities: ['DAC_OVERRIDE'],
+    });
+    if (end.code !== 0) throw failure(`cannot write ${directory} to its disk`, end);
+  }
+
+  create(ctx: Ctx, directory: string): Promise<void> {
+    return this.#inParent(ctx, `create ${directory}`, '[ ! -L "$1" ]; mkdir -p -m 700 "$1"', [directory]);
+  }
+
+  discard(ctx: Ctx, directory: string): Promise<void> {
+    return this.#inParent(ctx, `delete ${directory}`, 'rm -rf --one-file-system "$1"', [directory]);
+  }
+
+  retire(ctx: Ctx, { from, to }: DirectoryPair, volume: string): Promise<void> {
+    return this.#inParent(ctx, `rename ${from} to ${to}`, RETIRE, [from, to], volume);
+  }
+
+  replaceLink(ctx: Ctx, { from, to }: DirectoryPair): Promise<void> {
+    return this.#inParent(ctx, `rename ${from} to ${to}`, REPLACE_LINK, [from, to]);
   }
 
   async setAside(ctx: Ctx, pair: DirectoryPair): Promise<void> {
@@ -253,7 +333,35 @@ export class JobDirectories implements Directories {
     });
   }
 
-  async #runIfSame(ctx: Ctx, { directory, identity }: CopySource, job: Omit<Job, 'name'>): Promise<JobEnd> {
+  /** Runs a script whose first arguments are these paths, which have one parent. */
+  async #inParent(
+    ctx: Ctx,
+    what: string,
+    script: string,
+    paths: readonly [string, ...string[]],
+    last = '',
+  ): Promise<void> {
+    const end = await this.#run(ctx, {
+      command: [
+        'sh',
+        '-ec',
+        script,
+        'import',
+        ...paths.map((one) => path.join('/parent', path.basename(one))),
+        last,
+      ],
+      mounts: [{ source: path.dirname(paths[0]), target: '/parent', isReadOnly: false }],
+      capabilities: ['DAC_OVERRIDE', 'FOWNER'],
+    });
+    if (end.code !== 0) throw failure(`cannot ${what}`, end);
+  }
+
+  async #runIfSame(
+    ctx: Ctx,
+    { directory, identity, isVolumeItself }: CopySource,
+    job: Omit<Job, 'name'>,
+  ): Promise<JobEnd> {
+    if (isVolumeItself) return this.#run(ctx, { ...job, command: [...job.command, '/from/', '/to/'] });
     const command = ['sh', '-c', IF_SAME, 'import', identity, ...job.command];
     const end = await this.#run(ctx, { ...job, command });
     if (end.code === OTHER_DIRECTORY)
@@ -268,10 +376,15 @@ export class JobDirectories implements Directories {
 
 function mountsOf({ from, to }: CopyPair, isReadOnly: boolean): JobMount[] {
   const mounts: JobMount[] = [
-    { source: from.directory, target: '/from', isReadOnly: true },
+    {
+      source: from.directory,
+      target: '/from',
+      isReadOnly: true,
+      ...(from.isVolumeItself && { isVolume: true }),
+    },
     { source: to, target: '/to', isReadOnly },
   ];
-  if (from.volume === undefined) return mounts;
+  if (from.volume === undefined || from.isVolumeItself) return mounts;
   return [...mounts, { source: from.volume, target: '/held', isReadOnly: true, isVolume: true }];
 }
 

@@ -4,7 +4,8 @@
  *
  * Docker has one name space for all drivers, and cannot rename a volume. So the new volume gets its final
  * name at once, and the local one hides it. In the end the directory of the local volume moves into another
- * one, and Docker removes the empty volume.
+ * one, and Docker removes the empty volume. A directory of a project gets another name, and a link that leads
+ * nowhere takes its place, so that Docker cannot create it again.
  *
  * INVARIANTS
  * - No file of the original is ever changed or deleted. Its directory is renamed, in one atomic step.
@@ -22,6 +23,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { formatSize, parseSize } from '../../lib/size.js';
+import { sleep } from '../../lib/sleep.js';
 import { few, quote } from '../../lib/text.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../operations/populating/populator.js';
@@ -29,18 +31,19 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import { poolOf } from '../../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
-import type { CopyPair, Directories, Equality } from './directories.js';
+import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
-import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
-import { finalErrorOf, findUsers, ImportUsers, localNames } from './users.js';
+import { anonymousVolumeOf, chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
+import { finalErrorOf, findUsers, pinnedNames, RecreatedUsers, removeUsers } from './users.js';
 
 const IMPORT = 'import';
 
 const HALFWAY =
-  'its import has not finished, so its files may be in a volume NAME-original: see "docker volume ls"';
+  'its import has not finished, so its files may be in a volume NAME-original, or in a directory NAME.before-openebs';
 const UNVERIFIED = 'the original of its data was removed during an import, and the copy was not compared';
 /** Leaves room for a suffix in the name of a volume. */
 const MAX_PREFIX_LENGTH = 200;
+const CLOCK_LAG_MS = 100;
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
@@ -94,7 +97,7 @@ class Import {
   readonly #sources: readonly Source[];
   readonly #directories: Directories;
   readonly #originals: Originals;
-  readonly #users: ImportUsers;
+  readonly #users: RecreatedUsers;
 
   constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan, Checkpoint>) {
     this.#deps = deps;
@@ -102,16 +105,17 @@ class Import {
     this.#sources = operation.parameters.sources;
     this.#directories = deps.directoriesOf(operation.id);
     this.#originals = new Originals(deps, operation.id);
-    this.#users = new ImportUsers(deps, operation.parameters, operation.containers);
+    this.#users = new RecreatedUsers(deps, operation.containers, operation.parameters.copiedPaths);
   }
 
   async measure(ctx: Ctx): Promise<void> {
     await this.#operation.containers.pin(ctx, {
       images: [],
-      volumes: localNames(this.#operation.parameters),
+      volumes: pinnedNames(this.#operation.parameters),
     });
     // This comes first, because the host may restart during the long measurement.
     if (this.#operation.checkpoint().identities.length === 0) await this.#identify(ctx);
+    await this.#testOverrideDirectory(ctx);
     const given = this.#operation.parameters.options['size'];
     const sizes: Checkpoint['sizes'] = [];
     for (const { name, directory } of this.#sources) {
@@ -146,17 +150,29 @@ class Import {
     await this.#operation.saveCheckpoint(ctx, { phase: 'copied' });
   }
 
+  /**
+   * Reads all files while the containers still run, and after their stop only those that have changed since.
+   * A repeated step starts over, because a power failure may have damaged the copy.
+   */
   async compare(ctx: Ctx): Promise<void> {
+    const users = await findUsers(ctx, this.#deps, this.#operation.parameters);
+    const changedSince = users.some(({ wasRunning }) => wasRunning)
+      ? await this.#compareWhileRunning(ctx)
+      : undefined;
     const hasWriters = await this.#suspendUsers(ctx);
     for (const source of this.#sources) {
-      if (hasWriters) await this.#copy(ctx, source, source.directory, 'times');
-      await this.#compareAndRecopy(ctx, source, source.directory);
+      const { directory } = source;
+      if (hasWriters || changedSince !== undefined) await this.#copy(ctx, source, directory, 'times');
+      const isEqual =
+        changedSince !== undefined &&
+        (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
+      if (!isEqual) await this.#compareAndRecopy(ctx, source, directory);
     }
     await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async setAside(ctx: Ctx): Promise<void> {
-    const locals = this.#sources.filter(({ local }) => local !== undefined);
+    const locals = this.#sources.filter(({ conversion, local }) => (local ?? conversion) !== undefined);
     await this.#suspendUsers(ctx, HALFWAY);
     for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
     await this.#operation.saveCheckpoint(ctx, { phase: 'renaming' });
@@ -170,8 +186,15 @@ class Import {
   async replace(ctx: Ctx): Promise<void> {
     const { populator } = this.#deps;
     await this.#operation.saveCheckpoint(ctx, { phase: 'replacing' });
-    await this.#users.remove(ctx);
-    await this.#operation.containers.unpin(ctx, localNames(this.#operation.parameters));
+    const { override } = this.#operation.parameters;
+    await removeUsers(ctx, this.#deps, this.#users, this.#operation.parameters);
+    // No rename keeps a container from an anonymous volume, so one may have run until now.
+    for (const source of this.#sources.filter(anonymousVolumeOf))
+      if ((await this.#deps.records.fetch(ctx, source.name))?.populating)
+        await this.#catchUpIfPossible(ctx, source);
+    if (override) await this.#deps.disk.write(ctx, override.file);
+    await this.#recordConversions(ctx);
+    await this.#operation.containers.unpin(ctx, pinnedNames(this.#operation.parameters));
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
     const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
     // Otherwise a power failure could bring the local volume back, and it would hide the new one.
@@ -218,7 +241,7 @@ class Import {
     // Throws so that the undo is retried. The containers need their originals, and nothing else would restart
     // them.
     if (notBack.length > 0) throw AppError.from(notBack[0]);
-    await containers.unpin(ctx, localNames(parameters));
+    await containers.unpin(ctx, pinnedNames(parameters));
     const isSafe = isCompared || orphans.length === 0;
     const problems = await (isSafe ? containers.resume(ctx) : containers.settle(ctx));
     const busy = notFreed.find(mayAbandonLater);
@@ -228,6 +251,47 @@ class Import {
       ? describeOrphans(orphans)
       : orphans.map((name) => this.#describeUnverified(name));
     await this.#operation.remark(ctx, [...kept, ...problems, ...remarks].join('; '));
+  }
+
+  /**
+   * The override file is written after the point of no return, where a failure would keep the project down.
+   */
+  async #testOverrideDirectory(ctx: Ctx): Promise<void> {
+    const { file } = this.#operation.parameters.override ?? {};
+    if (file === undefined) return;
+    const test = { ...file, path: `${file.path}.test`, realPath: `${file.realPath}.test` };
+    await this.#deps.disk.write(ctx, test);
+    await this.#deps.disk.write(ctx, { ...test, copy: null });
+  }
+
+  /** Copies each file again whose content differs, and returns the time from which a change counts as new. */
+  async #compareWhileRunning(ctx: Ctx): Promise<number> {
+    // The kernel stamps files with a clock that lags a little. And the first copy must not count as a change.
+    await sleep(CLOCK_LAG_MS, ctx.signal);
+    const changedSince = Date.now() - CLOCK_LAG_MS / 2;
+    for (const source of this.#sources) {
+      // After a flush, the next write through a mapping changes the time of its file again.
+      await this.#directories.flush(ctx, source.directory);
+      await this.#copy(ctx, source, source.directory, 'contents');
+    }
+    return changedSince;
+  }
+
+  async #recordConversions(ctx: Ctx): Promise<void> {
+    const { override, project } = this.#operation.parameters;
+    const added = this.#sources.flatMap(({ conversion }) => conversion ?? []);
+    if (project === undefined || added.length === 0) return;
+    await this.#deps.tracker.change(ctx, project, ({ protection, ...state }) => {
+      if (protection === undefined) return state;
+      const others = protection.conversions.filter(
+        ({ volume }) => !added.some((one) => one.volume === volume),
+      );
+      const conversions = [...others, ...added];
+      return {
+        ...state,
+        protection: { ...protection, conversions, override: override?.file.path ?? protection.override },
+      };
+    });
   }
 
   /** Returns true if a container ran. */
@@ -292,7 +356,9 @@ class Import {
   }
 
   async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
-    if (source.keptAs === undefined) return `is kept in ${source.directory}`;
+    const anonymous = anonymousVolumeOf(source);
+    if (anonymous !== undefined) return `stays in the local volume ${anonymous} until a prune`;
+    if (source.keptAs === undefined) return `is kept in ${keptDirectoryOf(source)}`;
     const isKept = await this.#originals.isKept(ctx, source);
     return isKept ? `is kept in the local volume ${source.keptAs}` : 'was removed meanwhile';
   }
@@ -312,7 +378,7 @@ class Import {
     });
   }
 
-  #findDifference(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<string | null> {
+  #findDifference(ctx: Ctx, source: Source, from: string, equality: Comparison): Promise<string | null> {
     return this.#withBoth(ctx, source, from, (pair) => this.#directories.compare(ctx, pair, equality));
   }
 

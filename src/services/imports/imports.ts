@@ -1,63 +1,34 @@
 /** Begins imports on this host. It finds most reasons for a failure before it records an operation. */
 import type { Ctx } from '../../context.js';
-import { isOwnDriver } from '../../docker/containers.js';
+
 import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
-import { PROJECT_LABEL } from '../../docker/container-labels.js';
+
 import type { OperationKind } from '../../operations/operation.js';
-import { parseProjectName } from '../projects/manifest.js';
-import { observeProject } from '../projects/observation.js';
+
 import { parseVolumeName } from '../../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
 import { importKind } from './import-kind.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { findUsers } from './users.js';
 
-/** What both requests have. */
-export interface ImportChoices {
+/** Asks for the import of one local volume or directory. */
+export interface VolumeImportRequest {
   /** The texts of `-o`. */
   readonly options: Readonly<Record<string, string>>;
   /** Allows recreating any container that uses a local volume of the import. */
   readonly recreate: boolean;
-}
 
-/** Asks for the import of one local volume or directory. */
-export interface VolumeImportRequest extends ImportChoices {
   readonly volume: string;
   /** An absolute path on the host. Without it, the files come from the local volume with that name. */
   readonly from?: string | undefined;
 }
 
-/** Asks for the import of the local volumes that Compose has created for a project. */
-export interface ProjectImportRequest extends ImportChoices {
-  readonly project: string;
-  /** Service -> where Compose has copied secrets and configs into its containers. */
-  readonly copiedPaths: Readonly<Record<string, readonly string[]>>;
-}
-
 export interface BegunImport {
-  /** Null if there is nothing left to import. */
-  readonly operation: string | null;
+  readonly operation: string;
   /** The local volumes that will keep the originals. */
   readonly originals: readonly string[];
 }
-
-/** A volume of a project. */
-export interface ComposeVolume {
-  /** Its name in the Compose file. */
-  readonly key: string;
-  /** Its name in Docker. */
-  readonly name: string;
-}
-
-export interface BegunProjectImport extends BegunImport {
-  /** The project's volumes that use the openebs driver after the import. */
-  readonly volumes: readonly ComposeVolume[];
-  /** The local volumes that its containers use, and that stay local: external and anonymous ones. */
-  readonly skipped: readonly string[];
-}
-
-const KEY_LABEL = 'com.docker.compose.volume';
 
 /** Begins imports. A request for an import that is running returns that one. */
 export class Imports {
@@ -85,49 +56,34 @@ export class Imports {
       from === undefined
         ? localSource(this.#findLocal(parseVolumeName(name), all), all)
         : directorySource(name, from, all);
-    return this.#begin(ctx, name, { sources: [source], options, recreate, copiedPaths: {} });
+    const plan = { sources: [source], options, recreate, copiedPaths: {} };
+    await this.check(ctx, plan);
+    return this.begin(ctx, name, plan);
+  }
+
+  /** Returns the ID of the import that converts a project now. */
+  async runningFor(ctx: Ctx, project: string): Promise<string | null> {
+    return (await this.#findRunning(ctx, (plan) => plan.project === project))?.id ?? null;
   }
 
   /**
-   * Begins the import of all local volumes of a project, in one operation.
+   * Finds most reasons for which an import would fail. Changes nothing.
    * @throws what `importVolume` throws
    */
-  async importProject(ctx: Ctx, request: ProjectImportRequest): Promise<BegunProjectImport> {
-    const { project, options, recreate, copiedPaths } = request;
-    parseProjectName(project);
-    const running = await this.#findRunning(ctx, (plan) => plan.project === project);
-    if (running !== undefined) {
-      const volumes = running.plan.sources.map(({ name, local }) => composeVolumeOf(name, local?.labels));
-      return { ...begunOf(running), volumes, skipped: [] };
+  async check(ctx: Ctx, plan: ImportPlan): Promise<void> {
+    rejectUnfitOptions(plan.options);
+    for (const source of plan.sources) {
+      await this.#rejectNamesake(ctx, source);
+      await this.#deps.populator.check(ctx, source.name, plan.options);
     }
-    const all = await this.#deps.engine.list(ctx, 'volumes');
-    const own = all
-      .filter(
-        ({ Labels, Driver }) =>
-          Labels[PROJECT_LABEL] === project && (Driver === 'local' || isOwnDriver(Driver)),
-      )
-      // A tmpfs has no files to keep.
-      .filter((one) => one.Options['type'] !== 'tmpfs')
-      .toSorted((one, other) => (one.Name < other.Name ? -1 : 1));
-    const skipped = await this.#findSkipped(ctx, project, own);
-    const volumes = own.map(({ Name, Labels }) => composeVolumeOf(Name, Labels));
-    const sources = own.filter(({ Driver }) => Driver === 'local').map((one) => localSource(one, all));
-    if (sources.length === 0) return { operation: null, originals: [], volumes, skipped };
-    const plan = { sources, options, recreate, project, copiedPaths };
-    return { ...(await this.#begin(ctx, project, plan)), volumes, skipped };
+    await findUsers(ctx, this.#deps, plan);
   }
 
-  async #findSkipped(ctx: Ctx, project: string, own: readonly Volume[]): Promise<string[]> {
-    const { containers, volumes } = await observeProject(ctx, this.#deps, project);
-    if (containers.length + own.length === 0)
-      throw new AppError(
-        'not_found',
-        `host ${this.#host()} has no containers and no volumes of project ${project}: "docker compose ls -a" lists its projects`,
-      );
-    const isSkipped = (name: string) => own.every((one) => one.Name !== name);
-    return volumes
-      .filter(({ name, spec }) => spec.Driver === 'local' && isSkipped(name))
-      .map(({ name }) => name);
+  /** Begins an import that has passed `check`. */
+  async begin(ctx: Ctx, subject: string, plan: ImportPlan): Promise<BegunImport> {
+    const { node, operations } = this.#deps;
+    const { id } = await operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan });
+    return begunOf({ id, plan });
   }
 
   #findLocal(name: string, all: readonly Volume[]): Volume {
@@ -137,18 +93,6 @@ export class Imports {
       throw new AppError('conflict', `volume ${name} is not a local volume: its driver is ${volume.Driver}`);
     const text = `host ${this.#host()} has no local volume ${name}: run the command on the host that has it, or name a directory with --from`;
     throw new AppError('not_found', text);
-  }
-
-  async #begin(ctx: Ctx, subject: string, plan: ImportPlan): Promise<BegunImport> {
-    const { populator, node, operations } = this.#deps;
-    rejectUnfitOptions(plan.options);
-    for (const source of plan.sources) {
-      await this.#rejectNamesake(ctx, source);
-      await populator.check(ctx, source.name, plan.options);
-    }
-    await findUsers(ctx, this.#deps, plan);
-    const { id } = await operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan });
-    return begunOf({ id, plan });
   }
 
   /**
@@ -184,8 +128,4 @@ interface RunningImport {
 
 function begunOf({ id, plan }: RunningImport): BegunImport {
   return { operation: id, originals: plan.sources.flatMap(({ keptAs }) => keptAs ?? []) };
-}
-
-function composeVolumeOf(name: string, labels: Readonly<Record<string, string>> = {}): ComposeVolume {
-  return { key: labels[KEY_LABEL] ?? name, name };
 }

@@ -11,7 +11,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ImportDeps } from './deps.js';
 import type { Directories, CopySource } from './directories.js';
-import { freeName, rejectUnknownLayout, type Source } from './plan.js';
+import { anonymousVolumeOf, freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
@@ -23,7 +23,7 @@ const NAMESAKE_LABEL = 'openebs.import.namesake';
 /**
  * No prune removes a local volume that has options. This one means "no quota", so it changes nothing else.
  */
-const NEVER_PRUNED = { size: '0' };
+export const NEVER_PRUNED = { size: '0' };
 
 /** A source, with the identity that its directory had when the import started. */
 export interface Original extends Source {
@@ -31,8 +31,8 @@ export interface Original extends Source {
 }
 
 /** Returns where the files of a source are once they are set aside. */
-export function keptDirectoryOf({ directory, keptAs }: Source): string {
-  return keptAs === undefined ? directory : directoryOfVolume(keptAs, directory);
+export function keptDirectoryOf({ directory, keptAs, renamedTo = directory }: Source): string {
+  return keptAs === undefined ? renamedTo : directoryOfVolume(keptAs, directory);
 }
 
 /** Docker keeps the files of a local volume in `volumes/NAME/_data`. */
@@ -64,7 +64,9 @@ export class Originals {
     work: (from: CopySource) => Promise<Result>,
   ): Promise<Result> {
     const { identity, keptAs, name } = original;
-    const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
+    const volume =
+      anonymousVolumeOf(original) ??
+      (keptAs === undefined || directory !== original.directory ? keptAs : name);
     // For a job, Docker would create a volume that is missing.
     if (volume !== undefined && (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
       throw goneError(original);
@@ -91,9 +93,16 @@ export class Originals {
     await failPoint('after import has created a volume for the original');
   }
 
-  /** Moves the directory into that volume. */
+  /**
+   * Moves the directory into that volume. A directory of a project gets its new name, and a link takes its
+   * place.
+   */
   async setAside(ctx: Ctx, original: Original): Promise<void> {
-    const { keptAs, directory: from } = original;
+    const { keptAs, directory: from, name, renamedTo } = original;
+    if (renamedTo !== undefined) {
+      await this.#directories.retire(ctx, { from, to: renamedTo }, name);
+      await failPoint('after import has set the original aside');
+    }
     if (keptAs === undefined) return;
     if (!(await this.isKept(ctx, original)))
       throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
@@ -106,7 +115,11 @@ export class Originals {
    * @param mayHaveMoved false if `setAside` was never called
    */
   async putBack(ctx: Ctx, original: Original, mayHaveMoved: boolean): Promise<boolean> {
-    const { name, keptAs, directory: from } = original;
+    const { name, keptAs, directory: from, renamedTo } = original;
+    if (renamedTo !== undefined && mayHaveMoved) {
+      await this.#directories.replaceLink(ctx, { from: renamedTo, to: from });
+      return this.#isAt(ctx, original, from);
+    }
     if (keptAs === undefined) return true;
     if (!(await this.isLocal(ctx, name))) return false;
     if (!(await this.isKept(ctx, original))) {

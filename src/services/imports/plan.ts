@@ -8,6 +8,8 @@ import { quote } from '../../lib/text.js';
 import { HASH_LABEL } from '../../docker/saved-container.js';
 import { directoryOptions } from '../../config/volume-options/options.js';
 import type { Volume } from '../../docker/shapes.js';
+import { savedFileShape } from '../projects/manifest.js';
+import { conversionShape } from '../projects/places/shapes.js';
 import type { DirectoryUsage } from './directories.js';
 
 const texts = z.record(z.string(), z.string());
@@ -27,6 +29,10 @@ const sourceShape = z.object({
    * in place.
    */
   keptAs: z.string().optional(),
+  /** The path that a directory of a project gets, so that nothing goes on with its stale data. */
+  renamedTo: z.string().optional(),
+  /** Only for a place of a project. Its containers get the new volume in place of it. */
+  conversion: conversionShape.optional(),
 });
 
 /** Where the files of one new volume come from. */
@@ -42,6 +48,8 @@ export const planShape = z.object({
   copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
   /** Any container may be created again. */
   recreate: z.boolean(),
+  /** The Compose file to write for the conversions, and whether Compose will read it. It has no secret. */
+  override: z.object({ file: savedFileShape, isRead: z.boolean() }).optional(),
 });
 
 export type ImportPlan = z.infer<typeof planShape>;
@@ -57,6 +65,11 @@ const BYTES_PER_FILE = 16_384;
 /** rsync writes a changed file beside its first copy, and the file system needs room for itself. */
 const ROOM_FACTOR = 2.5;
 const MAX_NAME_LENGTH = 240;
+
+/** Returns the anonymous volume that has the files of a source. */
+export function anonymousVolumeOf({ conversion }: Source): string | undefined {
+  return conversion?.from === 'anonymous volume' ? conversion.source : undefined;
+}
 
 /**
  * Checks that the options fit an import.

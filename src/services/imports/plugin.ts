@@ -1,11 +1,15 @@
+import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
-import { importRoutes } from './admin-routes.js';
+import { importRoutes, protectionRoutes } from './admin-routes.js';
+import type { ProtectionDeps } from './deps.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';
+import { Protections } from './protection/protections.js';
 
 export const plugin: ServicePlugin<null> = {
-  start(ctx, core) {
-    const imports = new Imports({
+  start(ctx, core, apiOf) {
+    const { definitions, disk, forwarding, projects, reports, tracker } = apiOf(projectsPlugin);
+    const deps: ProtectionDeps = {
       node: core.node,
       records: core.records,
       operations: core.operations,
@@ -17,11 +21,21 @@ export const plugin: ServicePlugin<null> = {
       trash: core.trash,
       renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
       directoriesOf: (operation) => new JobDirectories(core.jobs, operation),
-    });
+      definitions,
+      disk,
+      tracker,
+      reports,
+      projects: projects.deps,
+      files: projects.deps.files,
+      snapshots: projects.deps.snapshots,
+      locks: projects.locks,
+    };
+    const imports = new Imports(deps);
+    const protections = new Protections(deps, imports);
     return {
       api: null,
-      kinds: [imports.kind],
-      routes: importRoutes({ ctx, imports }),
+      kinds: [imports.kind, protections.exportKind],
+      routes: [...importRoutes({ ctx, imports }), ...forwarding.share(protectionRoutes(ctx, protections))],
     };
   },
 };

@@ -2,6 +2,7 @@
  * Stops and recreates the containers that use the local volumes of an import. Docker cannot remove a volume
  * that a container uses, and a container never changes the driver of its volume.
  */
+import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
 import { usedContainersOf } from '../../docker/container-spec.js';
 import { obstacleOf } from '../../docker/container-state.js';
@@ -20,7 +21,8 @@ import {
 import type { OperationContainers } from '../../operations/suspension/operation-containers.js';
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
 import type { ImportDeps } from './deps.js';
-import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
+import { anonymousVolumeOf, boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
+import { withOverride, withRemounts } from './protection/mounts.js';
 
 type Deps = Pick<ImportDeps, 'engine'>;
 
@@ -38,39 +40,53 @@ interface HostContainers {
  * it imports
  */
 export async function findUsers(ctx: Ctx, deps: Deps, plan: ImportPlan): Promise<SavedContainer[]> {
-  const { users, others } = await inspectAll(ctx, deps, plan);
+  const { users, others } = await inspectUsers(ctx, deps, (one) => hasSource(one, plan));
   await rejectWriters(ctx, deps, others, plan);
   const saved = saveAll(users);
   if (!plan.recreate) await rejectForeignContainers(ctx, deps, users, plan);
   return saved;
 }
 
-async function inspectAll(ctx: Ctx, { engine }: Deps, plan: ImportPlan): Promise<HostContainers> {
+export async function inspectUsers(
+  ctx: Ctx,
+  { engine }: Deps,
+  isUser: (container: Container) => boolean,
+): Promise<HostContainers> {
   const all: Container[] = [];
   for (const { id } of await engine.userContainers(ctx)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
     // A job of an earlier process may still have a local volume.
     if (inspected !== null && !isOwnContainer(inspected)) all.push(inspected);
   }
-  const users = withDependants(
-    all.filter((one) => hasLocalVolume(one, plan)),
-    all,
-  );
+  const users = withDependants(all.filter(isUser), all);
   return { users, others: all.filter((one) => !users.includes(one)) };
 }
 
-function saveAll(users: readonly Container[]): SavedContainer[] {
+/** @throws `in_use` if one of them could not be started again */
+export function saveAll(users: readonly Container[]): SavedContainer[] {
   rejectUnlessRestartable(users.map((one) => ({ name: nameOf(one), obstacle: obstacleOf(one) })));
   return inDependencyOrder(users.map(saveContainer));
 }
 
-export function localNames({ sources }: ImportPlan): string[] {
+function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
 
-function hasLocalVolume(container: Container, plan: ImportPlan): boolean {
-  const names = localNames(plan);
-  return container.Mounts.some(({ Driver, Name }) => Driver === 'local' && names.includes(Name));
+/** Returns the local volumes that have the originals. */
+export function pinnedNames(plan: ImportPlan): string[] {
+  return [...localNames(plan), ...plan.sources.flatMap((source) => anonymousVolumeOf(source) ?? [])];
+}
+
+function hasSource(container: Container, plan: ImportPlan): boolean {
+  const names = pinnedNames(plan);
+  const directories = plan.sources
+    .filter(({ renamedTo }) => renamedTo !== undefined)
+    .map(({ directory }) => directory);
+  return container.Mounts.some(
+    ({ Driver, Name, Source, Type }) =>
+      (Driver === 'local' && names.includes(Name)) ||
+      (Type === 'bind' && directories.includes(posix.resolve('/', Source))),
+  );
 }
 
 /** Adds the containers that share a namespace with one of the users, or have a link to it. */
@@ -111,12 +127,13 @@ async function rejectWriters(
 
 /**
  * True if a mount of this path gives access to the files. It ignores mounts of `/` or of Docker's directory,
- * which host tools such as monitors use without writing there.
+ * which host tools such as monitors use without writing there. For a place of a project, it ignores all above
+ * it, because a manager such as Dockge mounts the directory of all projects.
  */
-function reaches(mounted: string, { directory, keptAs }: Source): boolean {
+function reaches(mounted: string, { conversion, directory, keptAs }: Source): boolean {
   const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
   if (isInside(mounted, directory)) return true;
-  return keptAs === undefined && !['', '/'].includes(mounted) && isInside(directory, mounted);
+  return (keptAs ?? conversion) === undefined && !['', '/'].includes(mounted) && isInside(directory, mounted);
 }
 
 async function rejectForeignContainers(
@@ -131,23 +148,30 @@ async function rejectForeignContainers(
     if (project !== plan.project) foreign.push(nameOf(user));
   }
   if (foreign.length === 0) return;
+  if (plan.project !== undefined)
+    throw new AppError(
+      'in_use',
+      `containers outside of project ${plan.project} need its containers or its data, which a conversion replaces: remove ${few(foreign, 10)} first, or use --keep`,
+    );
   throw new AppError(
     'in_use',
     `Docker cannot replace volume ${few(localNames(plan))} while a container has it, even a stopped one: ${few(foreign, 10)}. ` +
-      'Use --recreate: the containers then lose their logs, and the files outside of their volumes. For Compose, use "docker openebs project import"',
+      'Use --recreate: the containers then lose their logs, and the files outside of their volumes. For Compose, use "docker openebs project protect"',
   );
 }
 
-/** The containers of one import. Each method can be repeated. */
-export class ImportUsers {
+/**
+ * The containers that an operation stops, and creates again with other mounts. Each method can be repeated.
+ */
+export class RecreatedUsers {
   readonly #deps: Deps;
-  readonly #plan: ImportPlan;
   readonly #containers: OperationContainers;
+  readonly #copiedPaths: ImportPlan['copiedPaths'];
 
-  constructor(deps: Deps, plan: ImportPlan, containers: OperationContainers) {
+  constructor(deps: Deps, containers: OperationContainers, copiedPaths: ImportPlan['copiedPaths']) {
     this.#deps = deps;
-    this.#plan = plan;
     this.#containers = containers;
+    this.#copiedPaths = copiedPaths;
   }
 
   /** Also removes their restart policies, because a restarted engine would start them on the original. */
@@ -161,17 +185,19 @@ export class ImportUsers {
   }
 
   /**
-   * Removes the containers, including those created since `suspend`, because the import must continue. Their
-   * anonymous volumes stay. Resuming recreates them with the new volumes.
+   * Removes the suspended containers and these. Their anonymous volumes stay. Resuming creates them again.
+   * @param change gives a container its new mounts. It may get its own result
    */
-  async remove(ctx: Ctx): Promise<void> {
-    const { users } = await inspectAll(ctx, this.#deps, this.#plan);
-    await this.suspend(ctx, saveAll(users));
+  async remove(
+    ctx: Ctx,
+    users: readonly SavedContainer[],
+    change: (spec: ContainerSpec) => ContainerSpec,
+  ): Promise<void> {
+    await this.suspend(ctx, users);
     const all = await this.#containers.list(ctx);
-    const names = localNames(this.#plan);
     await this.#containers.replace(
       ctx,
-      all.map((one) => ({ ...one, spec: withoutLocalDriver(one.spec, names) })),
+      all.map((one) => ({ ...one, spec: change(one.spec) })),
     );
     for (const { id } of all.toReversed()) {
       await this.#deps.engine.remove(ctx, 'containers', id);
@@ -181,12 +207,30 @@ export class ImportUsers {
 
   async #withCopiedFiles(ctx: Ctx, container: SavedContainer): Promise<SavedContainer> {
     const copiedFiles: SavedContainer['copiedFiles'] = [];
-    for (const file of new Map(Object.entries(this.#plan.copiedPaths)).get(container.service) ?? []) {
+    for (const file of new Map(Object.entries(this.#copiedPaths)).get(container.service) ?? []) {
       const archive = await this.#deps.engine.readFile(ctx, container.id, file);
       if (archive) copiedFiles.push({ path: file, base64: archive.toString('base64') });
     }
     return { ...container, copiedFiles };
   }
+}
+
+/** Removes the users of an import, including those created since their stop, because it must continue. */
+export async function removeUsers(
+  ctx: Ctx,
+  deps: Deps,
+  recreated: RecreatedUsers,
+  plan: ImportPlan,
+): Promise<void> {
+  const { users } = await inspectUsers(ctx, deps, (one) => hasSource(one, plan));
+  const { override, sources } = plan;
+  const remounts = sources.flatMap(({ conversion, local, name }) =>
+    conversion && !local ? { from: conversion.source, to: name } : [],
+  );
+  await recreated.remove(ctx, saveAll(users), (spec) => {
+    const changed = withRemounts(withoutLocalDriver(spec, localNames(plan)), remounts);
+    return override ? withOverride(changed, override.file.path, override.isRead) : changed;
+  });
 }
 
 /** Returns the error, or throws it if another attempt may succeed. */

@@ -3,7 +3,6 @@
  * and faults.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { parse } from 'yaml';
 import type { OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { cliFolder, openebs, openebsOk, withCli } from '../../support/cli.js';
@@ -156,7 +155,7 @@ it('copies the mounts below a directory, and fails if one of them is gone', asyn
 });
 
 it.for(['1', '2.40.1', '5.5.1'])(
-  'Compose %s keeps an imported project as it is',
+  'Compose %s keeps a protected project as it is',
   async (version, { skip }) => {
     if (version !== '1' && whyNoConda !== null) skip(whyNoConda);
     if (version !== '1') await installCompose(host, version);
@@ -182,10 +181,7 @@ it.for(['1', '2.40.1', '5.5.1'])(
     ${compose} exec -T db sh -c 'echo orders > /data/file; echo cache > /anonymous/file'
     ${compose} exec -T web sh -c 'echo photo > /data/file'`);
 
-    const { code, stdout, stderr } = await openebs(host, typed('project import'));
-    expect(code).toBe(0);
-    expect(stderr).toEqual(expect.stringMatching(/volume [0-9a-f]{64} stays local/));
-    expect(stdout).toContain('db: { name: shop_db, external: true }');
+    expect(await openebs(host, 'project protect shop -o snapshots=none --yes')).toMatchObject({ code: 0 });
     const containers = await shop.containers();
     const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
     const upChangesNothing = async () => {
@@ -196,11 +192,11 @@ it.for(['1', '2.40.1', '5.5.1'])(
     };
     await upChangesNothing();
     if (secrets) expect(await shop.run(`${compose} exec -T db cat /run/secrets/word`)).toBe('secret');
-    shop.write('docker-compose.yml', { ...file, ...(parse(stdout) as object) });
-    await upChangesNothing();
-    await shop.run(`${compose} down -v; ${compose} up -d`);
+    await shop.run(`${compose} down; ${compose} up -d`);
     expect(await shop.run(`${compose} exec -T db cat /data/file`)).toBe('orders');
     expect((await statusOf(host, 'shop_db')).mountsHere).toBe(1);
+    await openebsOk(host, 'project unprotect shop --yes');
+    expect(await shop.run(read)).toBe('orders\ncache\nphoto');
   },
 );
 

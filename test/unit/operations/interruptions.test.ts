@@ -221,5 +221,5 @@ it('has a row for each kind of operation', async () => {
   const stopped = { ...ctx, signal: AbortSignal.abort() };
   const { kinds } = startServices(stopped, buildCore(parts as CoreParts), await loadPlugins());
   const names = [resizeKind(anything as never), ...kinds].map(({ name }) => name);
-  expect(rows.map(({ kind }) => kind).toSorted()).toEqual(names.toSorted());
+  expect([...new Set(rows.map(({ kind }) => kind))].toSorted()).toEqual(names.toSorted());
 });

@@ -7,6 +7,8 @@ import {
 } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 
+import { projectName } from '../../projects/cli/commands.js';
+
 const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
 
 export const volumeImport: Command = withOptions({
@@ -26,13 +28,39 @@ export const volumeImport: Command = withOptions({
   load: async () => (await import('./imports.js')).importVolume,
 });
 
-export const projectImport: Command = withOptions({
-  name: 'project import',
-  summary: 'Turn the local volumes of a Compose project into openebs volumes',
+const place = text('PLACE');
+
+export const projectProtect: Command = withOptions({
+  name: 'project protect',
+  summary: 'Give a Compose project undo and backups',
   details:
-    'Imports each as "volume import" does, and prints the lines for the Compose file. The containers that have the volumes\n' +
-    'stop after a first copy, and are created again. Run it on the host of the project.',
-  arguments: [{ type: text('PROJECT') }],
-  options: { opt, recreate: flag('Also create containers again that are not part of the project') },
-  load: async () => (await import('./imports.js')).importProject,
+    'Shows its plan, and asks. Turns data directories, local and anonymous volumes into openebs volumes, with a short stop and\n' +
+    'no edit of your files. Media and what other programs use stay, and are backed up in place. Sets schedules for snapshots\n' +
+    'and, once there is a repository, backups. Run it again after you have added a service: it does only what is new.\n' +
+    'PLACE is a path, the name of a volume, or SERVICE:PATH_IN_CONTAINER.',
+  arguments: [{ type: projectName }],
+  options: {
+    keep: repeated(place, 'Do not turn this place into a volume, but back it up'),
+    convert: repeated(place, 'Turn this place into a volume, although it looks like media or settings'),
+    exclude: repeated(place, 'Do not protect this place, and do not report it'),
+    extraFile: flag('Convert directories although you must then give Compose one more --file'),
+    opt: repeated(
+      text('KEY=VALUE'),
+      'Set a schedule, such as snapshots=daily:3 or backup=daily:7, or an option of new volumes',
+      'o',
+    ),
+    dryRun: flag('Only show the plan'),
+    yes: flag('Do not ask', 'y'),
+  },
+  load: async () => (await import('./protection.js')).protectProject,
+});
+
+export const projectUnprotect: Command = withOptions({
+  name: 'project unprotect',
+  summary: 'Take a Compose project back to directories and local volumes',
+  details:
+    'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.',
+  arguments: [{ type: projectName }],
+  options: { yes: flag('Do not ask', 'y') },
+  load: async () => (await import('./protection.js')).unprotectProject,
 });

@@ -1,9 +1,9 @@
 import type { CliExtension } from '../../../cli/extension.js';
-import { projectImport, volumeImport } from './commands.js';
+import { projectProtect, projectUnprotect, volumeImport } from './commands.js';
 
 export const cli: CliExtension = {
   commands: [
     { section: 'Volumes', before: 'pool ls', commands: [volumeImport] },
-    { section: 'Undo', before: 'snapshot create', commands: [projectImport] },
+    { section: 'Undo', before: 'project inspect', commands: [projectProtect, projectUnprotect] },
   ],
 };

@@ -39,6 +39,7 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       await directories.copy(ctx, pair, 'times', () => undefined);
       return pair;
     }
+    const twice = (step: () => Promise<void>) => step().then(step);
     const both = () => ({ from: host.read(from), to: host.read(to) });
 
     it('tells a missing directory, an empty one and one with files apart', async () => {
@@ -94,6 +95,36 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       expect(await directories.putBack(ctx, { from, to })).toBe(true);
       expect(await directories.putBack(ctx, { from, to })).toBe(true);
       expect(both()).toEqual({ from: 'rows', to: null });
+    });
+
+    it('compares the bytes of a file that has changed since a time, also if its size and time are the same', async () => {
+      const pair = await copyOf('rows');
+      const changedSince = Date.now() - 1000;
+      expect(await directories.compare(ctx, pair, { changedSince })).toBeNull();
+      host.changeUnnoticed(from);
+      await directories.flush(ctx, from);
+      expect(await directories.compare(ctx, pair, { changedSince })).not.toBeNull();
+    });
+
+    it('retires a directory, and puts another one in its place, also if each step is repeated', async () => {
+      const [former, staging] = [`${from}.former`, `${from}.staging`];
+      host.make(from, 'rows');
+      await twice(() => directories.retire(ctx, { from, to: former }, 'db'));
+      expect([host.read(from), host.read(former)]).toEqual([null, 'rows']);
+      await twice(() => directories.create(ctx, staging));
+      host.write(staging, 'newer');
+      await twice(() => directories.replaceLink(ctx, { from: staging, to: from }));
+      await directories.discard(ctx, former);
+      expect([from, former, staging].map((one) => host.read(one))).toEqual(['newer', null, null]);
+    });
+
+    it('does not take a directory with files for its link', async () => {
+      const other = `${from}.other`;
+      host.make(from, 'new');
+      host.make(other, 'old');
+      await expect(directories.retire(ctx, { from, to: other }, 'db')).rejects.toThrow();
+      await expect(directories.replaceLink(ctx, { from: other, to: from })).rejects.toThrow();
+      expect([host.read(from), host.read(other)]).toEqual(['new', 'old']);
     });
 
     it('never replaces a directory that has files', async () => {

@@ -15,7 +15,12 @@ import { describeDirectories, type DirectoriesUnderTest } from './directories-co
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
 function startFake(): DirectoriesUnderTest {
-  const world: DirectoryWorld = { directories: new Map(), identities: new Map(), mounts: new Map() };
+  const world: DirectoryWorld = {
+    directories: new Map(),
+    identities: new Map(),
+    mounts: new Map(),
+    links: new Set(),
+  };
   const copies = new Map<string, string>();
   const copy = '/mnt/v1/data';
   let made = 0;

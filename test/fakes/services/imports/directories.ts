@@ -8,7 +8,12 @@
 import { basename, dirname } from 'node:path';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
-import type { CopyPair, Directories, Equality } from '../../../../src/services/imports/directories.js';
+import type {
+  Comparison,
+  CopyPair,
+  Directories,
+  Equality,
+} from '../../../../src/services/imports/directories.js';
 
 export interface DirectoryWorld {
   /** Path on the host -> what the directory holds. */
@@ -17,6 +22,8 @@ export interface DirectoryWorld {
   readonly identities: Map<string, string>;
   /** Path on the host -> the mountpoints below it. */
   readonly mounts: Map<string, string[]>;
+  /** The paths at which `retire` has left a link. */
+  readonly links: Set<string>;
 }
 
 /** Runs the work of a method. It can fail before or after that. */
@@ -27,9 +34,10 @@ const isEqual = (one: string, other: string, equality: Equality) =>
 
 /** @param copies volume ID -> what the volume holds. Its path is `ID/data`, in any directory. */
 export function createFakeDirectories(
-  { directories, identities, mounts }: DirectoryWorld,
+  { directories, identities, links, mounts }: DirectoryWorld,
   copies: Map<string, string>,
   job: RunJob,
+  idOfVolume: (name: string) => string = (name) => name,
 ): Directories {
   const read = (directory: string) => {
     const content = directories.get(directory);
@@ -49,20 +57,43 @@ export function createFakeDirectories(
     return { identity, isEmpty: read(directory) === '', mounts: below };
   };
   const readOrigin = ({ from }: CopyPair) => {
+    if (from.isVolumeItself) return copies.get(idOfVolume(from.directory)) ?? '';
     if (inspect(from.directory)?.identity !== from.identity)
       throw new AppError('not_found', 'another directory');
     return read(from.directory);
   };
-  const differs = (pair: CopyPair, equality: Equality) =>
-    !isEqual(copies.get(idOf(pair)) ?? '', readOrigin(pair), equality);
+  const readCopy = (pair: CopyPair) =>
+    pair.from.isVolumeItself ? read(pair.to) : (copies.get(idOf(pair)) ?? '');
+  // No file here has a time of its last change, so each counts as changed.
+  const differs = (pair: CopyPair, comparison: Comparison) =>
+    !isEqual(readCopy(pair), readOrigin(pair), comparison === 'times' ? 'times' : 'contents');
   return {
     inspect: (ctx, directory) => job('inspect', ctx, () => inspect(directory)),
     measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
     copy: (ctx, pair, equality) =>
       job('copy', ctx, () => {
-        if (differs(pair, equality)) copies.set(idOf(pair), readOrigin(pair));
+        if (!differs(pair, equality)) return;
+        if (pair.from.isVolumeItself) directories.set(pair.to, readOrigin(pair));
+        else copies.set(idOf(pair), readOrigin(pair));
       }),
     compare: (ctx, pair, equality) => job('compare', ctx, () => (differs(pair, equality) ? 'file' : null)),
+    flush: (ctx, directory) => job('flush', ctx, () => void read(directory)),
+    create: (ctx, directory) =>
+      job('create', ctx, () => void directories.set(directory, directories.get(directory) ?? '')),
+    discard: (ctx, directory) => job('discard', ctx, () => void directories.delete(directory)),
+    retire: (ctx, { from, to }) =>
+      job('retire', ctx, () => {
+        if (!directories.has(to)) rename(from, to);
+        if ((directories.get(from) ?? '') !== '') throw new AppError('conflict', `${from} is not empty`);
+        directories.delete(from);
+        links.add(from);
+      }),
+    replaceLink: (ctx, { from, to }) =>
+      job('replaceLink', ctx, () => {
+        if (!directories.has(from)) return;
+        rename(from, to);
+        links.delete(to);
+      }),
     setAside: (ctx, { from, to }) =>
       job('setAside', ctx, () => {
         if (directories.has(from)) rename(from, to);

@@ -1,11 +1,22 @@
 /** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
 import type { Ctx } from '../../../../src/context.js';
 import type { VolumeMetadata } from '../../../../src/docker/client.js';
-import type { Collection } from '../../../../src/docker/shapes.js';
+import { mountsOf } from '../../../../src/docker/container-spec.js';
+import { type Collection, type Inspection, parseInspection } from '../../../../src/docker/shapes.js';
+import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
+import { Protections } from '../../../../src/services/imports/protection/protections.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
+import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
+import type { Scan } from '../../../../src/services/projects/places/scan.js';
+import { ProjectLocks } from '../../../../src/services/projects/project-locks.js';
+import { stub } from '../../../support/stub.js';
+import type { Extensions } from '../../volume-host.js';
+import { FakeDisk } from '../projects/disk.js';
+import { createTracking, type Tracking } from '../projects/tracking.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
-import { asList, asObject, asText, type JsonObject } from '../../../../src/lib/json.js';
+import { asText, type JsonObject } from '../../../../src/lib/json.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
@@ -23,6 +34,7 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   readonly directories = new Map<string, string>();
   readonly identities = new Map<string, string>();
   readonly mounts = new Map<string, string[]>();
+  readonly links = new Set<string>();
   #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
@@ -30,6 +42,8 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   mountpointOf = directoryOf;
   /** Returns the names of the plugin's volumes. */
   pluginVolumes: () => string[] = () => [];
+  removePluginVolume: (name: string) => Promise<void> = (name) =>
+    Promise.reject(new Error(`this would remove the plugin's volume ${name}`));
   /** What Docker has learned about the plugin's volumes. */
   readonly registered = new Map<string, VolumeMetadata>();
 
@@ -40,6 +54,16 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
       if (name === '') return mount;
       return { ...mount, Source: directoryOf(name), Driver: locals.includes(name) ? 'local' : 'openebs' };
     });
+  }
+
+  override async inspect<Of extends Collection>(
+    ctx: unknown,
+    kind: Of,
+    key: string,
+  ): Promise<Inspection<Of> | null> {
+    if (kind !== 'volumes') return super.inspect(ctx, kind, key);
+    const listed = this.listedVolumes().find(({ Name }) => Name === key);
+    return listed ? parseInspection(kind, { ...listed, Status: this.statusOf(key) }) : null;
   }
 
   protected override listedVolumes(): JsonObject[] {
@@ -64,10 +88,11 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   }
 
   override async create(ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
+    if (kind === 'volumes' && this.volumes.has(name)) return;
     await super.create(ctx, kind, name, spec);
     if (kind === 'volumes') this.putAnother(directoryOf(name), '');
     if (kind !== 'containers') return;
-    const names = asList(asObject(spec['HostConfig'])['Binds']).map((bind) => asText(bind).split(':')[0]!);
+    const names = mountsOf(spec).map(({ source }) => source);
     const locals = names.filter((one) => this.volumes.has(one));
     this.#locals.set(this.containers.get(name)!.id, locals);
   }
@@ -76,7 +101,7 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
     if (kind !== 'volumes') return super.remove(ctx, kind, key);
     if (this.isPinned(key) || [...this.containers.keys()].some((name) => this.localsOf(name).includes(key)))
       throw new AppError('conflict', `volume ${key} is in use`);
-    if (!this.volumes.delete(key)) throw new Error(`this would remove the plugin's volume ${key}`);
+    if (!this.volumes.delete(key)) return this.removePluginVolume(key);
     this.directories.delete(directoryOf(key));
   }
 
@@ -88,6 +113,12 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   override async startContainer(ctx: unknown, name: string): Promise<void> {
     if (this.localsOf(this.nameOf(name)).some((volume) => !this.directories.has(directoryOf(volume))))
       throw new AppError('conflict', 'no such file or directory');
+    if (
+      mountsOf(this.containers.get(this.nameOf(name))?.spec ?? {}).some(({ source }) =>
+        this.links.has(source),
+      )
+    )
+      throw new AppError('conflict', 'error while creating mount source path: file exists');
     await super.startContainer(ctx, name);
   }
 
@@ -111,6 +142,12 @@ export class ImportHost extends UndoCluster {
   beforeJob: (job: keyof Directories) => void = () => undefined;
   /** Awaited after each job, with the name of its method. It can reject, as a job that fails. */
   afterJob: (job: keyof Directories, ctx: Ctx) => Promise<unknown> | undefined = () => undefined;
+  readonly disk = new FakeDisk();
+  /** What a scan finds in a place, if that is no small directory. */
+  readonly scans = new Map<string, Partial<Scan>>();
+  removeVolume: (name: string) => Promise<void> = () => Promise.resolve();
+  tracking = stub<Tracking>({});
+  protections = stub<Protections>({});
   readonly #imports = new Map<string, Imports>();
 
   static override start(): Promise<ImportHost> {
@@ -123,27 +160,78 @@ export class ImportHost extends UndoCluster {
     return this.on('one', () => call(this.#imports.get('one')!));
   }
 
+  protected override extensions(): Extensions[] {
+    return [...super.extensions(), { cluster: clusterExtension }];
+  }
+
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     if (parts.node !== 'one') return kinds;
     this.engine.pluginVolumes = () => parts.records.volumes().map(({ name }) => name);
-    const imports = new Imports({
+    const { disk, engine } = this;
+    const { node, records } = parts;
+    const idOf = (name: string) => records.volume(name)?.id ?? '';
+    engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: idOf(name) });
+    const scanOf = (source: string) =>
+      engine.directories.has(source) || engine.volumes.has(source)
+        ? { ...this.scans.get(source) }
+        : (this.scans.get(source) ?? null);
+    this.tracking = createTracking(life, {
+      node,
+      records,
+      engine,
+      disk,
+      scanOf,
+      state: this.memory,
+      directory: this.hosts.one.directory,
+    });
+    const { definitions, files, reports, tracker } = this.tracking;
+    const projects = stub<ProjectDeps>({
       ...parts,
-      engine: this.engine,
+      engine,
+      files,
+      definitions,
+      tracker,
+      snapshots: built.service,
+    });
+    const deps: ProtectionDeps = {
+      ...parts,
+      engine,
+      disk,
+      definitions,
+      files,
+      reports,
+      tracker,
+      projects,
+      locks: new ProjectLocks(projects),
+      snapshots: built.service,
       populator: this.undo('one').populator,
       renameVolume: (ctx, volume, newName) => parts.service.rename(ctx, volume, newName),
-      directoriesOf: () => this.#directories(),
-    });
-    this.#imports.set(parts.node, imports);
-    return [...kinds, imports.kind];
+      directoriesOf: () => this.#directories(idOf),
+    };
+    const imports = new Imports(deps);
+    this.protections = new Protections(deps, imports);
+    this.#imports.set(node, imports);
+    this.removeVolume = (name) => parts.service.remove(life, name);
+    return [...kinds, imports.kind, this.protections.exportKind];
   }
 
-  #directories(): Directories {
-    return createFakeDirectories(this.engine, this.world.contents, async (name, ctx, work) => {
-      this.beforeJob(name);
-      const result = work();
-      await this.afterJob(name, ctx);
-      return result;
-    });
+  /** Lets the engine remove the volumes of the plugin. An import must never do that. */
+  allowRemovals(): void {
+    this.engine.removePluginVolume = (name) => this.removeVolume(name);
+  }
+
+  #directories(idOf: (volume: string) => string): Directories {
+    return createFakeDirectories(
+      this.engine,
+      this.world.contents,
+      async (name, ctx, work) => {
+        this.beforeJob(name);
+        const result = work();
+        await this.afterJob(name, ctx);
+        return result;
+      },
+      idOf,
+    );
   }
 }

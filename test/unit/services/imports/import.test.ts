@@ -4,7 +4,7 @@ import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
 import type { BegunImport, VolumeImportRequest } from '../../../../src/services/imports/imports.js';
-import { chooseSize } from '../../../../src/services/imports/plan.js';
+import { chooseSize, localSource } from '../../../../src/services/imports/plan.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject } from '../../../../src/lib/json.js';
 import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
@@ -40,9 +40,15 @@ async function start(): Promise<ImportHost> {
 }
 
 const importShop = (host: ImportHost) =>
-  host.call((imports) =>
-    imports.importProject(ctx, { project: 'shop', options: {}, recreate: false, copiedPaths: {} }),
-  );
+  host.call(async (imports) => {
+    const all = await host.engine.list(ctx, 'volumes');
+    const sources = all
+      .filter(({ Name }) => /^shop_(db|files)$/.test(Name))
+      .map((one) => localSource(one, all));
+    const plan = { sources, project: 'shop', options: {}, recreate: false, copiedPaths: {} };
+    await imports.check(ctx, plan);
+    return imports.begin(ctx, 'shop', plan);
+  });
 
 const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =>
   host.call((imports) =>
@@ -50,7 +56,7 @@ const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =
   );
 
 const end = async (host: ImportHost, begun: Promise<BegunImport>) =>
-  host.ended({ id: (await begun).operation! });
+  host.ended({ id: (await begun).operation });
 
 function expectContainers({ engine, hosts }: ImportHost, locals: readonly string[]): void {
   const states = Object.fromEntries(Array.from(engine.containers, ([name, one]) => [name, one.isRunning]));
@@ -99,24 +105,15 @@ function after(
 
 const fail = () => Promise.reject(new AppError('conflict', 'the job has failed'));
 
-it('imports a project, touches only the containers that need it, and can be repeated', async () => {
+it('imports several volumes, and touches only the containers that need them', async () => {
   const host = await start();
-  let repeated: BegunImport | undefined;
-  after(host, 'copy', 1, async () => (repeated = await importShop(host)));
-  const begun = await importShop(host);
-  expect(await host.ended({ id: begun.operation! })).toMatchObject({ state: 'succeeded' });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'succeeded' });
   await expectImported(host);
-  expect(begun.volumes).toEqual([
-    { key: 'db', name: 'shop_db' },
-    { key: 'files', name: 'shop_files' },
-  ]);
   expect(host.engine.changes.filter((change) => change.includes('web'))).toEqual([]);
   expect(host.registered.get('shop_db')).toEqual({
     labels: { ...Labels, [`${COMPOSE}.volume`]: 'db' },
     options: {},
   });
-  expect(repeated).toEqual(begun);
-  expect(await importShop(host)).toEqual({ ...begun, operation: null, originals: [] });
 });
 
 it('keeps the image of a container whose tag has moved', async () => {
@@ -166,7 +163,7 @@ it('refuses a wrong request, and changes nothing', async () => {
   ];
   for (const [request, text] of refusals) await expect(importVolume(host, request)).rejects.toThrow(text);
   host.engine.containers.delete('once');
-  await expect(importShop(host)).rejects.toThrow('even a stopped one: stranger.');
+  await expect(importShop(host)).rejects.toThrow('remove stranger first');
   expect(await host.operations()).toEqual([]);
   expect(host.engine.changes).toEqual([]);
 });
@@ -321,7 +318,7 @@ async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {
   host.hosts.one.atPoint = (reached) => reached === point;
   const begun = await importShop(host);
   await host.restart('one');
-  return (await host.ended({ id: begun.operation! })).state;
+  return (await host.ended({ id: begun.operation })).state;
 }
 
 it.each<FailPoint>([
@@ -360,7 +357,7 @@ async function interrupt(host: ImportHost, point: FailPoint, act: () => unknown)
   await host.plugin('one').died;
   await act();
   await host.restart('one');
-  return host.ended({ id: begun.operation! });
+  return host.ended({ id: begun.operation });
 }
 
 const removeOriginal = ({ engine }: ImportHost) => engine.remove(ctx, 'volumes', 'shop_db-original');
@@ -444,7 +441,7 @@ it.each<FailPoint>(['after import: measuring the files', 'after import: copying 
     await host.plugin('one').died;
     host.engine.putAnother('/mnt/nas', '');
     await host.restart('one');
-    expect((await host.ended({ id: begun.operation! })).error).toContain('mount its file system again');
+    expect((await host.ended({ id: begun.operation })).error).toContain('mount its file system again');
     expect(await host.read('photos')).toBeNull();
   },
 );

@@ -1,0 +1,115 @@
+/**
+ * The Compose file that makes a project use its new volumes. Compose merges the mounts of a service by their
+ * targets, so no file of the user changes.
+ */
+import path from 'node:path';
+import {
+  defaultOverrideOf,
+  defaultPathsOf,
+  hasDefaultName,
+  OVERRIDE_FILES,
+} from '../../projects/definition/file-names.js';
+import { overrideText } from '../../projects/definition/override-text.js';
+import { referencesOf } from '../../projects/definition/compose-file.js';
+import { type Definition, type SavedFile, textOf } from '../../projects/manifest.js';
+import type { Conversion } from '../../projects/places/shapes.js';
+import { labelsOf } from '../../../docker/container-labels.js';
+import { asText } from '../../../lib/json.js';
+
+/** Compose reads this file only if the user names it. */
+const EXTRA_FILE = 'compose.openebs.yaml';
+const FIRST_LINE = '# Written by "docker openebs project protect", which replaces any change.';
+
+/** Where the override file of a project goes. */
+export interface OverridePlace {
+  /** Null if no file can work. */
+  readonly path: string | null;
+  /** Why Compose would not read it by itself; null if it would. */
+  readonly obstacle: string | null;
+}
+
+/** What decides about the override file besides the definition. */
+export interface Surroundings {
+  /** False if the files of the project are on another host. */
+  readonly isAtHome: boolean;
+  /** Another project that Compose has started in the same directory. */
+  readonly neighbour: string | undefined;
+}
+
+export function placeOverride(
+  { containers, deployment }: Definition,
+  { isAtHome, neighbour }: Surroundings,
+): OverridePlace {
+  const { contents, files, source } = deployment;
+  const present = files.filter(({ copy, path: file }) => copy !== null && !contents?.deleted.includes(file));
+  const isOfCompose1 = containers.some(({ spec }) =>
+    asText(labelsOf(spec)['com.docker.compose.version']).startsWith('1.'),
+  );
+  const impossible = (obstacle: string) => ({ path: null, obstacle });
+  if (!isAtHome) return impossible('its Compose files are on another host');
+  if (neighbour !== undefined) return impossible(`project ${neighbour} uses the same Compose files`);
+  if (!present.some((file) => file.path === source.files[0]))
+    return impossible('its Compose files were not found');
+  if (isOfCompose1) return impossible('Compose 1 has started it: start it with "docker compose"');
+  if (contents?.manager?.namesFiles)
+    return impossible(`${contents.manager.name} gives Compose no override file`);
+  const ours = present.find(isOverrideOfPlugin)?.path;
+  const extra = path.join(source.directory, EXTRA_FILE);
+  if (ours !== undefined && (ours !== extra || source.files.includes(ours)))
+    return { path: ours, obstacle: null };
+  const override = present.find(
+    (file) => OVERRIDE_FILES.includes(path.basename(file.path)) && defaultPathsOf(source).includes(file.path),
+  );
+  const namesFiles = present.some((file) => /^\s*(export\s+)?COMPOSE_FILE\s*=/m.test(textOf(file)));
+  const remedy = `(to add a file yourself, use --extra-file)`;
+  if (override)
+    return {
+      path: extra,
+      obstacle: `Compose reads only one override file, and the project has ${path.basename(override.path)} ${remedy}`,
+    };
+  if (source.files.length > 1 || !hasDefaultName(source) || namesFiles)
+    return { path: extra, obstacle: `with --file or COMPOSE_FILE, Compose reads no override file ${remedy}` };
+  return { path: defaultOverrideOf(source), obstacle: null };
+}
+
+export function isOverrideOfPlugin(file: SavedFile): boolean {
+  return textOf(file).startsWith(FIRST_LINE);
+}
+
+/** Leaves out the services that the user has removed: Compose would reject a service without an image. */
+export function textOfOverride(
+  { deployment, project }: Definition,
+  conversions: readonly Conversion[],
+): string {
+  const { contents, files, source } = deployment;
+  const services = files
+    .filter((file) => contents?.composeFiles.includes(file.path) && !isOverrideOfPlugin(file))
+    .flatMap((file) => [...referencesOf(textOf(file), source.directory, new Map()).services.keys()]);
+  const mounted = conversions
+    .filter(({ from }) => from !== 'local volume')
+    .map((one) => ({ ...one, mounts: one.mounts.filter(({ service }) => services.includes(service)) }));
+  return overrideText({
+    comment: [
+      FIRST_LINE,
+      '# It gives the services the volumes that have their data. If you use --file, name this file last.',
+      `# To go back to directories and local volumes: docker openebs project unprotect ${project}`,
+    ],
+    mounted: mounted.filter(({ mounts }) => mounts.length > 0),
+    project,
+    withDriver: conversions.flatMap(({ composeKey }) => composeKey ?? []),
+  });
+}
+
+/** Returns the file to write. It gets the owner of the first Compose file. */
+export function overrideFile(
+  { deployment: { files, source } }: Definition,
+  file: string,
+  text: string,
+): SavedFile {
+  const root = { mode: 0o755, uid: 0, gid: 0 };
+  const { uid, gid } = files.find((one) => one.path === source.files[0])?.copy ?? root;
+  const sibling = files.find((one) => one.copy === null && path.dirname(one.path) === path.dirname(file));
+  const directory = sibling ? path.dirname(sibling.realPath) : path.dirname(file);
+  const copy = { mode: 0o644, uid, gid, base64: Buffer.from(text).toString('base64'), directory: root };
+  return { path: file, realPath: path.join(directory, path.basename(file)), copy };
+}

@@ -1,0 +1,101 @@
+/** A host in memory with the project `wiki`, as people write it. */
+import { parse } from 'yaml';
+import { mountsOf } from '../../../../src/docker/container-spec.js';
+import type { JsonObject } from '../../../../src/lib/json.js';
+import type { ProtectRequest } from '../../../../src/services/imports/protection/protections.js';
+import { ctx } from '../../volume-host.js';
+import { directoryOf, ImportHost } from './import-host.js';
+
+export const DIRECTORY = '/srv/wiki';
+export const ANONYMOUS = 'a'.repeat(64);
+export const OVERRIDE = `${DIRECTORY}/compose.override.yaml`;
+const COMPOSE = 'com.docker.compose';
+
+/** Creates and starts the container of a service. */
+export async function addService(
+  host: ImportHost,
+  service: string,
+  Binds: readonly string[],
+  labels: object = {},
+): Promise<void> {
+  const Labels = {
+    [`${COMPOSE}.project`]: 'wiki',
+    [`${COMPOSE}.service`]: service,
+    [`${COMPOSE}.project.working_dir`]: DIRECTORY,
+    [`${COMPOSE}.project.config_files`]: `${DIRECTORY}/compose.yaml`,
+    ...labels,
+  };
+  const file = `${DIRECTORY}/compose.yaml`;
+  host.disk.files.set(file, `${host.disk.files.get(file) ?? 'services:\n'}  ${service}: {}\n`);
+  await host.engine.create(ctx, 'containers', service, {
+    Image: 'app',
+    Labels,
+    HostConfig: { Binds, RestartPolicy: { Name: 'always' } },
+  });
+  await host.engine.startContainer(ctx, service);
+}
+
+/** `app` has a directory, a named volume and an anonymous one. Each has its name as its content. */
+export async function startWiki(labels: object = {}): Promise<ImportHost> {
+  const host = await ImportHost.start();
+  const { engine } = host;
+  engine.images.set('sha256:1', {});
+  engine.tags.set('app', 'sha256:1').set('sha256:1', 'sha256:1');
+  const Labels = { [`${COMPOSE}.project`]: 'wiki', [`${COMPOSE}.volume`]: 'cache' };
+  await engine.create(ctx, 'volumes', 'wiki_cache', { Driver: 'local', Labels });
+  await engine.create(ctx, 'volumes', ANONYMOUS, { Driver: 'local' });
+  engine.directories.set(directoryOf('wiki_cache'), 'cache').set(directoryOf(ANONYMOUS), 'index');
+  engine.directories.set(`${DIRECTORY}/data`, 'data');
+  await addService(
+    host,
+    'app',
+    [`${DIRECTORY}/data:/data`, 'wiki_cache:/cache', `${ANONYMOUS}:/index`],
+    labels,
+  );
+  return host;
+}
+
+function requestOf(changes: Partial<ProtectRequest>): ProtectRequest {
+  return {
+    project: 'wiki',
+    keep: [],
+    convert: [],
+    exclude: [],
+    options: {},
+    hasExtraFile: false,
+    ...changes,
+  };
+}
+
+export function planOf(host: ImportHost, changes: Partial<ProtectRequest> = {}) {
+  return host.on('one', () => host.protections.plan(ctx, requestOf(changes)));
+}
+
+/** Does what `project protect --yes` does, and returns its operation. */
+export async function beginProtection(
+  host: ImportHost,
+  changes: Partial<ProtectRequest> = {},
+): Promise<string | null> {
+  const { places, running } = await planOf(host, changes);
+  const agreed = places.map(({ place }) => place.key);
+  return running ?? host.on('one', () => host.protections.protect(ctx, requestOf(changes), agreed));
+}
+
+/** Returns for each target of a container the source, and what it would find there. */
+export async function dataOf(
+  host: ImportHost,
+  container = 'app',
+): Promise<Record<string, [string, string | undefined]>> {
+  const { containers, directories } = host.engine;
+  const entries = mountsOf(containers.get(container)!.spec).map(async ({ source, target, type }) => {
+    if (type === 'bind') return [target, [source, directories.get(source)]];
+    if (host.engine.localsOf(container).includes(source))
+      return [target, [`local ${source}`, directories.get(directoryOf(source))]];
+    return [target, [source, await host.contentOf(source)]];
+  });
+  return Object.fromEntries(await Promise.all(entries)) as Record<string, [string, string | undefined]>;
+}
+
+export function overrideOf(host: ImportHost, file = OVERRIDE): JsonObject | null {
+  return parse(host.disk.files.get(file) ?? '') as JsonObject | null;
+}
