@@ -8,6 +8,7 @@ import { notificationKinds } from '../../cluster/notifications/notification-kind
 import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
 import { type Backup, backupShape } from './format.js';
 import type { BackupService } from './making/backup-service.js';
+import type { Rehearsals } from './projects/rehearsal.js';
 import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
@@ -22,6 +23,7 @@ declare module '../../admin/contract.js' {
     readonly backupRuns: typeof backupRunRoutes;
     readonly backupWatch: typeof backupWatchRoutes;
     readonly restores: typeof restoreRoutes;
+    readonly projectBackups: typeof projectBackupRoutes;
   }
 }
 
@@ -195,6 +197,32 @@ export function backupWatchRoutes({ ctx, integrity, notifications, verifications
   ];
 }
 
+export interface ProjectBackupRouteDeps {
+  readonly ctx: Ctx;
+  readonly service: Pick<BackupService, 'releaseDirectories'>;
+  readonly rehearsals: Pick<Rehearsals, 'begin'>;
+}
+
+/** Other hosts can call these too (projects/hosts/forwarding.ts). */
+export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupRouteDeps) {
+  return [
+    post('/v1/projects/rehearsals', {
+      input: z.strictObject({
+        project: z.string(),
+        repository: z.string().optional(),
+        pool: z.string().optional(),
+      }),
+      handle: async (request) => ({
+        id: (await rehearsals.begin(ctx, { ...request, isScheduled: false })).id,
+      }),
+    }),
+    post('/v1/projects/released-backups', {
+      input: z.strictObject({ project: z.string(), isForGood: z.boolean() }),
+      handle: ({ project, isForGood }) => service.releaseDirectories(ctx, project, isForGood),
+    }),
+  ];
+}
+
 export interface RestoreRouteDeps {
   readonly ctx: Ctx;
   readonly restores: RestoreRequests;
@@ -209,6 +237,18 @@ export function restoreRoutes({ ctx, restores }: RestoreRouteDeps) {
     post('/v1/restores/project', {
       input: z.strictObject({ repository: z.string(), backup: backupShape }),
       handle: ({ repository, backup }) => restores.readProject(ctx, repository, backup),
+    }),
+    post('/v1/restores/local-volume', {
+      input: z.strictObject({ repository: z.string(), backup: backupShape, name: backupShape.shape.name }),
+      handle: async (request) => ({ directory: await restores.provideLocalVolume(ctx, request) }),
+    }),
+    post('/v1/restores/protection', {
+      input: z.strictObject({
+        repository: z.string(),
+        backup: backupShape,
+        directory: z.string().startsWith('/'),
+      }),
+      handle: async (request) => ({ isProtected: await restores.adoptProject(ctx, request) }),
     }),
     post('/v1/restores', { input: beginRequestShape, handle: (request) => restores.begin(ctx, request) }),
   ];

@@ -167,7 +167,7 @@ function describeLateVerification(volume: VolumeRecord, plan: BackupPlan, nowMs:
   return `the ${period} verification of its backup is overdue: ${describeLast(verifiedAt, nowMs)}`;
 }
 
-function describeLast(at: string | undefined, nowMs: number): string {
+export function describeLast(at: string | undefined, nowMs: number): string {
   if (at === undefined) return 'there has been none yet';
   const last = `the last one is from ${at}`;
   return isInFuture(Date.parse(at), nowMs)
@@ -176,7 +176,7 @@ function describeLast(at: string | undefined, nowMs: number): string {
 }
 
 /** Ignores a time in the future. It comes from a wrong clock, and would hide missing backups until then. */
-function isOverdue(period: Period, lastAt: string | undefined, since: string, nowMs: number): boolean {
+export function isOverdue(period: Period, lastAt: string | undefined, since: string, nowMs: number): boolean {
   const { everyMs, graceMs } = limits[period];
   const isWithin = (time: string, ms: number) =>
     !isInFuture(Date.parse(time), nowMs) && nowMs <= Date.parse(time) + ms;

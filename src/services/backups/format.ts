@@ -6,13 +6,16 @@
  *   `/openebs/volume.json`.
  * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same
  *   files below `/files`.
+ * - The backup of a directory or a local volume of a project has the host `directory-NAME`. It has the files
+ *   in `/data`, and `/openebs/directory.json` says where they were.
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID lacks files.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
-import { configurationShape } from '../projects/manifest.js';
+import { configurationShape, definitionShape } from '../projects/manifest.js';
+import { placeShape, projectStateShape, protectionShape } from '../projects/places/shapes.js';
 
 /** Where a backup has the files of its volume. */
 export const DATA_PATH = '/data';
@@ -20,6 +23,8 @@ export const DATA_PATH = '/data';
 export const VOLUME_FILE = '/openebs/volume.json';
 /** Where the backup of a volume lists its sparse files, if it has any (plugin/roles/BackupFiles.pm). */
 export const SPARSE_LIST_FILE = '/openebs/sparse-files';
+/** Where the backup of a directory names its project and its path, for users of plain restic. */
+export const DIRECTORY_FILE = '/openebs/directory.json';
 /** Where the backup of a project has its `ProjectDescription`. */
 export const PROJECT_FILE = '/openebs/project.json';
 /** The backup of a project has each of its files here, followed by its absolute path. */
@@ -56,6 +61,18 @@ export const volumeDescriptionShape = z.object({
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
 
+const savedPlaceShape = placeShape.extend({
+  /** The name of its backups, if it is backed up in place. */
+  backup: z
+    .string()
+    .regex(/^[a-zA-Z0-9][\w.-]{0,254}$/)
+    .optional(),
+  /** Its backup has only this file, in `/data`. */
+  isFile: z.boolean().optional(),
+});
+/** A place of a project at the time of its backup. */
+export type SavedPlace = z.infer<typeof savedPlaceShape>;
+
 export const projectDescriptionShape = z.object({
   schema: z.literal(1),
   name: z.string(),
@@ -67,15 +84,26 @@ export const projectDescriptionShape = z.object({
   ),
   /** Names of its volumes that the same run has backed up. */
   volumes: z.array(z.string()),
+  /**
+   * With `configuration`, they are its definition. These and the next fields are missing if that was unknown.
+   */
+  objects: definitionShape.pick({ containers: true, networks: true, volumes: true }).optional(),
+  places: z.array(savedPlaceShape).optional(),
+  /** That of the backups of its directories. */
+  lineage: projectStateShape.shape.lineage.optional(),
+  protection: protectionShape.optional(),
 });
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
 
 export const identityShape = z.object({
-  type: z.enum(['volume', 'project']),
-  /** Name of the volume or of the project. */
+  type: z.enum(['volume', 'project', 'directory']),
+  /** Name of the volume or of the project. For a directory, see `backupNameOf`. */
   name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
-  /** Names the series: the ID of the volume that began it. Retention never touches another series. */
+  /**
+   * Names the series: the ID of the volume that began it, or for a directory that of the project. Retention
+   * never touches another series.
+   */
   lineage: z.string(),
   /** ID of the operation. The backups of a project and of its volumes share it. */
   run: z.string(),
@@ -121,7 +149,10 @@ export const backupShape = identityShape.extend({
 });
 export type Backup = z.infer<typeof backupShape>;
 
-const PROJECT_PREFIX = 'project-';
+const HOST_PREFIXES = new Map([
+  ['project', 'project-'],
+  ['directory', 'directory-'],
+]);
 const FAILED_RUN_TAG = 'failed-run';
 
 /**
@@ -137,7 +168,7 @@ export function hasFiles({ fileCount }: Backup): boolean {
  * with the same host.
  */
 export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name'>): string {
-  return type === 'project' ? `${PROJECT_PREFIX}${name}` : name;
+  return `${HOST_PREFIXES.get(type) ?? ''}${name}`;
 }
 
 export function tagsOf(identity: BackupIdentity): string[] {
@@ -157,7 +188,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   const source = valueOf('source');
   const parsed = identityShape.safeParse({
     type,
-    name: type === 'project' ? host.slice(PROJECT_PREFIX.length) : host,
+    name: host.slice(HOST_PREFIXES.get(type ?? '')?.length ?? 0),
     lineage: valueOf('lineage'),
     run: valueOf('run'),
     kind: valueOf('kind'),

@@ -2,12 +2,21 @@ import path from 'node:path';
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
-import { HostFiles } from '../../docker/host-files.js';
+import { createProjectExtension } from './projects/extension.js';
+import { RehearsalSchedules } from './projects/rehearsal-schedules.js';
+import { Rehearsals } from './projects/rehearsal.js';
+import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
-import { backupRunRoutes, backupWatchRoutes, repositoryRoutes, restoreRoutes } from './admin-routes.js';
+import {
+  backupRunRoutes,
+  backupWatchRoutes,
+  projectBackupRoutes,
+  repositoryRoutes,
+  restoreRoutes,
+} from './admin-routes.js';
 import { startMaking } from './making/build.js';
 import { backupMetrics, type BackupsHealth } from './metrics.js';
 import { createCatalog } from './repositories/catalog.js';
@@ -23,6 +32,8 @@ import { clusterExtension } from './records.js';
 
 /** Lists the URLs of the repositories that root on this host has named. */
 const ALLOWED_FILE = 'allowed-repositories';
+/** Most programs that cannot use their data exit within this time. */
+const SETTLE_MS = 5000;
 
 export const plugin: ServicePlugin<BackupsHealth> = {
   files: [ALLOWED_FILE],
@@ -34,6 +45,10 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       core;
     const { extensions, notifications, populator } = core;
     const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
+    const { definitions, forwarding, projects, reports: projectReports, tracker } = apiOf(projectsPlugin);
+    const { files } = projects.deps;
+    const summaries = createProjectSummaries({ node, state: core.ownState, cache });
+    projectReports.extensions.push(createProjectExtension({ records, summaries }));
     const repositories = createRepositories(state, cache);
     const allowed = openAllowedRepositories(ctx, core, repositories);
     const { restic, setup } = buildRestic(ctx, {
@@ -64,6 +79,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       events,
       pools,
       populator,
+      projectReports,
       repositories,
       restic,
     });
@@ -79,7 +95,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       operations,
       paths,
       pools,
-      hostFiles: new HostFiles(core.engine, 'openebs-backup-files'),
       engine: core.engine,
       restic,
       repositories,
@@ -89,7 +104,12 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       notifications,
       snapshots,
       privateSnapshots,
-      projects: apiOf(projectsPlugin).projects,
+      files,
+      definitions,
+      tracker,
+      projectReports,
+      summaries,
+      sharesEngine: config.clusterApi,
       maxHoldMs: settingOf(config, maxHoldSetting),
     });
     const restores = new Restores({
@@ -110,17 +130,44 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       repositories,
       reports,
       notifications,
+      tracker,
+      files,
+    });
+    const rehearsals = new Rehearsals({
+      node,
+      records,
+      operations,
+      pools,
+      populator,
+      defaults: core.defaults,
+      engine: core.engine,
+      jobs,
+      files,
+      repositories,
+      restic,
+      summaries,
+      reports,
+      settleMs: SETTLE_MS,
+    });
+    const rehearsalSchedules = new RehearsalSchedules({
+      node,
+      records,
+      operations,
+      projectReports,
+      summaries,
+      rehearsals,
     });
     return {
       api: { health: () => backupHealthOfAll(records) },
-      kinds: [...making.kinds, ...restores.kinds, verifications.kind],
+      kinds: [...making.kinds, ...restores.kinds, verifications.kind, rehearsals.kind],
       routes: [
         ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
         ...repositoryRoutes({ ctx, service: repositoryService, repositories, catalog }),
         ...backupWatchRoutes({ ctx, notifications, integrity, verifications }),
         ...restoreRoutes({ ctx, restores }),
+        ...forwarding.share(projectBackupRoutes({ ctx, service: making.service, rehearsals })),
       ],
-      schedules: [watch.schedules, making.schedules],
+      schedules: [watch.schedules, making.schedules, making.projectSchedules, rehearsalSchedules],
     };
   },
 };

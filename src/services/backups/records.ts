@@ -17,10 +17,13 @@ export const backupKeys = {
   /** A place for backups, with its secrets. */
   repository: (name: string) => `${keys.root}repositories/${name}`,
   repositories: `${keys.root}repositories/`,
+  /** Has a key for each host, with the last runs for its projects. */
+  projectBackups: `${keys.root}project-backups/`,
 } as const;
 
 export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [backupKeys.backupDefault, backupKeys.repositories],
+  cachedPrefixes: [backupKeys.backupDefault, backupKeys.repositories, backupKeys.projectBackups],
+  keysOfHost: (node) => [`${backupKeys.projectBackups}${node}`],
 };
 
 /** Its options apply to each volume that does not set them itself. */

@@ -6,7 +6,7 @@ import { normalizeSchedule, parseSchedule, periods, scheduleSyntax } from '../..
 import { volumeFields } from '../../volumes/records/volume-fields.js';
 
 /** Unlike for snapshots, `none` differs from no value: it overrides the cluster's default. */
-function readBackupSchedule(text: string): string | null {
+export function readBackupSchedule(text: string): string | null {
   if (['', 'default'].includes(text.trim())) return '';
   const schedule = normalizeSchedule(text);
   return schedule === '' ? 'none' : schedule;
@@ -57,7 +57,7 @@ export const optionFields = {
 };
 
 /** One backup in its repository. */
-const knownBackup = z.object({
+export const knownBackup = z.object({
   /** The ID that restic has given it. */
   id: z.string(),
   /** Name of the repository. */
@@ -69,7 +69,7 @@ const knownBackup = z.object({
 export type KnownBackup = z.infer<typeof knownBackup>;
 
 /** When (RFC 3339) and why a run has failed. */
-const failedRun = z.object({ at: z.string(), reason: z.string() });
+export const failedRun = z.object({ at: z.string(), reason: z.string() });
 
 /** Names one scheduled backup of a volume. */
 const seriesPosition = z.object({ repositoryId: z.string(), sequence: z.int() });
@@ -124,6 +124,8 @@ export type BackupSummary = z.infer<typeof backupSummary>;
 const shape = z.object({
   ...optionFields,
   backups: backupSummary.optional(),
+  /** The value of `backup` that its project has given it. While it has that, it follows the project. */
+  scheduleOfProject: z.string().optional(),
   /** The series of its backups, if another volume has begun it (format.ts). Read it with `lineageOf`. */
   lineage: idShape.optional(),
   /**

@@ -39,15 +39,17 @@ test('a restore fails if a volume of the project has no backup that is old enoug
   await expectFailure(`backup restore --project shop --at ${at}`, 'shop_b has no backup from before');
 });
 
-test('a backup fails if the Compose file has vanished', async () => {
+test('a backup keeps the last version of a Compose file that has vanished', async () => {
   await createIn('blog', 'blog_db');
   await host.shellOk(`mkdir /var/lib/blog; echo 'services: {}' > /var/lib/blog/compose.yml
     docker create --network none -v blog_db:/data -l ${PROJECT}=blog -l com.docker.compose.service=app -l com.docker.compose.oneoff=False \
       -l ${PROJECT}.working_dir=/var/lib/blog -l ${PROJECT}.config_files=/var/lib/blog/compose.yml lab`);
   await openebsOk(host, 'backup create --project blog --yes');
   await host.shellOk('mv /var/lib/blog /var/lib/moved');
-  await expectFailure('backup create --project blog --yes', 'compose.yml is gone');
-  await openebsOk(host, 'backup create --project blog --allow-missing-files --yes');
+  await openebsOk(host, 'backup create --project blog --yes');
+  await host.shellOk('docker rm $(docker ps -aq --filter volume=blog_db)');
+  await openebsOk(host, 'backup restore --project blog --yes');
+  expect(await host.shellOk('cat /var/lib/blog/compose.yml')).toBe('services: {}');
 });
 
 test('a backup fails if the command after its snapshot fails', async () => {

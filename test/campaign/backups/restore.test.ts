@@ -159,9 +159,9 @@ test.for(['1', '2.40.1'])('Compose %s takes a restored project as it is', async 
   await shop.run(
     `${compose} up -d; ${compose} exec -T app sh -c 'for f in ${files}; do echo kept > $f; done'`,
   );
-  await openebsOk(host, `project import ${project} -o size=32M`);
+  await openebsOk(host, `project protect ${project} -o size=32M -o backup=none --yes`);
   await openebsOk(host, `backup create --project ${project} --yes`);
-  await shop.run(`${compose} down -v; rm docker-compose.yml .env`);
+  await shop.run(`${compose} down -v; rm docker-compose*.yml .env`);
   expect(await host.ok('volume', 'ls', '-q', '--filter', `name=${project}_`)).toBe(
     `${project}_imported-original`,
   );

@@ -5,6 +5,7 @@ import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { size, table } from '../../../cli/output/table.js';
+import { openProject } from '../../projects/cli/open-project.js';
 import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
 
 interface CreateOptions extends YesOption {
@@ -59,10 +60,22 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   };
 };
 
-export const releaseBackups: Run<{ readonly always: boolean }> = ({ names, options }, { admin }) =>
-  forEachName(names, 'released', (volume) =>
-    admin.post('/v1/backup-runs/release', { volume, isForGood: options.always }),
+export const releaseBackups: Run<{ readonly always: boolean; readonly project: string | undefined }> = async (
+  { names, options },
+  context,
+) => {
+  const { always: isForGood, project } = options;
+  if ((project === undefined) === (names.length === 0))
+    throw new Failure(exitCodes.usage, 'name either volumes, or a project with --project');
+  if (project === undefined)
+    return forEachName(names, 'released', (volume) =>
+      context.admin.post('/v1/backup-runs/release', { volume, isForGood }),
+    );
+  const { admin } = await openProject(context, project);
+  return forEachName([project], 'released', () =>
+    admin.post('/v1/projects/released-backups', { project, isForGood }),
   );
+};
 
 export const backupDefault: Run = async ({ names }, { admin }) => {
   if (names.some((text) => !text.includes('=')))

@@ -16,7 +16,7 @@ export const listBackups: Run<ListOptions> = async ({ names: [volume], options }
   const query = { repository: options.repo };
   const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
   const backups = answer.backups
-    .filter(({ name, type }) => volume === undefined || (type === 'volume' && name === volume))
+    .filter(({ name, type }) => volume === undefined || (type !== 'project' && name === volume))
     .filter(({ project }) => options.project === undefined || project === options.project);
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
@@ -34,7 +34,7 @@ function shortId({ id }: BackupMessage): string {
 
 function row(backup: BackupMessage): readonly string[] {
   const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
-  const content = type === 'volume' ? name : '(project files)';
+  const content = { volume: name, directory: `${name} (in place)`, project: '(project files)' }[type];
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
   const why = isKept ? `${kind} (kept)` : kind;
   return [shortId(backup), content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];

@@ -1,17 +1,26 @@
 /** The command `backup verify`. */
-import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
+import { openProject } from '../../projects/cli/open-project.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
+
+const BEGIN_TIMEOUT_MS = 120_000;
 
 interface VerifyOptions {
   readonly node: string | undefined;
   readonly pool: string | undefined;
   readonly readAll: boolean;
+  readonly project: string | undefined;
+  readonly repo: string | undefined;
 }
 
 /** Verifies one volume after the other, and prints the names of those that have passed. */
 export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, context) => {
-  const { node, pool, readAll } = options;
+  const { node, pool, project, readAll } = options;
+  if (project !== undefined && (names.length > 0 || node !== undefined || readAll))
+    throw new Failure(exitCodes.usage, '--project works without VOLUME, --node and --read-all');
+  if (project !== undefined) return rehearse(context, project, options);
+  if (options.repo !== undefined) throw new Failure(exitCodes.usage, '--repo works only with --project');
   const volumes = names.length > 0 ? names : await volumesWithBackups(context);
   return forEachName(volumes, 'verified', async (volume) => {
     const { id } = await context.admin.post('/v1/verifications', { volume, node, pool, readsAll: readAll });
@@ -22,6 +31,24 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
     context.printError(`${volume}: ${remark}\n`);
   });
 };
+
+async function rehearse(
+  context: CommandContext,
+  project: string,
+  { pool, repo }: VerifyOptions,
+): Promise<Output> {
+  const { admin } = await openProject(context, project);
+  const { id } = await admin.post(
+    '/v1/projects/rehearsals',
+    { project, pool, repository: repo },
+    BEGIN_TIMEOUT_MS,
+  );
+  const { remark } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
+    if (!(reason instanceof Failure)) throw reason;
+    throw new Failure(reason.exitCode, `the rehearsal of ${project} has failed: ${reason.message}`);
+  });
+  return { document: { project, result: remark }, text: `${project}\n`, notes: remark.split('; ') };
+}
 
 async function volumesWithBackups({ admin }: CommandContext): Promise<string[]> {
   const { volumes } = await admin.get('/v1/volumes');

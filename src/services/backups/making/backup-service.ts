@@ -7,6 +7,9 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import { checkpointOf } from '../../../operations/operation.js';
+import { volumesOf } from '../../projects/hosts/records.js';
+import { projectPlanOf } from '../projects/plan.js';
+import { changeSummary } from '../projects/summaries.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import { requireVolume, runningController } from '../../snapshots/hosts.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
@@ -48,7 +51,12 @@ const projectRoute: RequestRoute<string, FoundProject> = {
   name: 'backup-find-project',
   action: 'look for the project on',
   input: z.string(),
-  output: z.object({ name: z.string(), hasContainers: z.boolean(), volumes: z.array(z.string()) }),
+  output: z.object({
+    name: z.string(),
+    hasContainers: z.boolean(),
+    isDefined: z.boolean(),
+    volumes: z.array(z.string()),
+  }),
   timeoutMs: 20_000,
 };
 
@@ -64,13 +72,14 @@ export class BackupService {
   }
 
   /**
-   * Checks a request, and returns what its snapshot costs; null if that backup runs already.
+   * Checks a request, and returns what its snapshot costs; null if it takes none, or if that backup runs
+   * already.
    * @throws as `begin`
    */
   async estimate(ctx: Ctx, request: NewBackup): Promise<SnapshotCost | null> {
     const { volumes } = await this.#locate(ctx, request);
     const running = await this.#findRunning(ctx, request, await this.#repositoryFor(ctx, request, volumes));
-    return running ? null : this.#deps.snapshots.estimate(ctx, volumes);
+    return running || volumes.length === 0 ? null : this.#deps.snapshots.estimate(ctx, volumes);
   }
 
   /**
@@ -120,6 +129,21 @@ export class BackupService {
     );
   }
 
+  /**
+   * Like `release`, for the directories of a project of this host.
+   * @throws `not_found`
+   */
+  async releaseDirectories(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
+    const state = await this.#deps.files.findState(parseProjectName(name));
+    if (state === null) throw new AppError('not_found', `project ${name} has no backups`);
+    await changeSummary(ctx, this.#deps, { id: state.id, name }, ({ drops = [], releasedDrops, ...now }) => {
+      const released = drops.map(
+        (drop) => [drop.name, isForGood ? Number.MAX_SAFE_INTEGER : drop.sequence] as const,
+      );
+      return { ...now, releasedDrops: { ...releasedDrops, ...Object.fromEntries(released) } };
+    });
+  }
+
   async #findRunning(
     ctx: Ctx,
     { name, type }: BackupSubject,
@@ -142,8 +166,12 @@ export class BackupService {
         volumes: [name],
       };
     const located = await this.#locateProject(ctx, parseProjectName(name));
-    if (located.volumes.length > 0) return located;
-    const text = `project ${name} has no openebs volumes, so its backup would have no data: "docker openebs project import ${name}" converts its local volumes`;
+    const { node, records, sharesEngine, tracker } = this.#deps;
+    // Only the admin socket gets here, so root on this host has named the project.
+    if (located.node === node && located.hasContainers) await tracker.change(ctx, name, (state) => state);
+    if (located.node === node || located.volumes.length > 0 || located.isDefined || sharesEngine)
+      return located;
+    const text = `project ${name} has no openebs volumes, so only root on its host can ask for its files: run the command on host ${records.nodeName(located.node)}`;
     throw new AppError('conflict', text);
   }
 
@@ -151,10 +179,14 @@ export class BackupService {
    * Prefers the host with the project's containers. If the project is down, takes a host that has its
    * volumes.
    */
-  async #locateProject(ctx: Ctx, name: string): Promise<Located> {
+  async #locateProject(ctx: Ctx, name: string): Promise<Located & FoundProject> {
     const { link, liveness, node: self, records } = this.#deps;
     const ask = async (node: string) => ({ node, ...(await link.request(ctx, node, projectRoute, name)) });
+    // A stray copy has containers too.
+    const owners = this.#deps.projectReports.owners().filter((one) => one.name === name && one.hasContainers);
     const here = await ask(self);
+    const [owner] = owners.filter((one) => here.volumes.some((volume) => volumesOf(one).includes(volume)));
+    if (owner && owner.node !== self && !isUnavailable(liveness, owner.node)) return ask(owner.node);
     if (here.hasContainers) return here;
     const others = records.nodes().filter((node) => node !== self && !isUnavailable(liveness, node));
     const answers = await Promise.allSettled(others.map(ask));
@@ -167,7 +199,8 @@ export class BackupService {
         `the hosts ${hosts} each have a project ${name}: run the command on one of them`,
       );
     }
-    const found = running[0] ?? all.find(({ volumes }) => volumes.length > 0);
+    const found =
+      running[0] ?? all.find(({ isDefined }) => isDefined) ?? all.find(({ volumes }) => volumes.length > 0);
     if (found) return found;
     throw new AppError(
       'not_found',
@@ -185,6 +218,10 @@ export class BackupService {
       );
       names.add((await repositories.get(ctx, request.repository ?? repository)).name);
     }
+    const project = this.#deps.projectReports.owners().find(({ name }) => name === request.name);
+    const planned =
+      (project && projectPlanOf(records, project).repository) ?? knownDefault(records)?.backupRepository;
+    if (names.size === 0) names.add((await repositories.get(ctx, request.repository ?? planned)).name);
     const [only = '', ...more] = names;
     if (more.length === 0) return only;
     const text = `the volumes of project ${request.name} have different repositories (${few([...names])}): choose one with --repo`;

@@ -1,6 +1,7 @@
 /** Puts the parts together that make backups. */
 import type { Ctx } from '../../../context.js';
 import type { OperationKind } from '../../../operations/operation.js';
+import { ProjectBackupSchedules } from '../projects/schedules.js';
 import { BackupService } from './backup-service.js';
 import type { MakingDeps } from './deps.js';
 import { manualBackupKind, scheduledBackupKind } from './kinds.js';
@@ -11,6 +12,7 @@ import { serveUploads } from './upload.js';
 export interface Making {
   readonly service: BackupService;
   readonly schedules: BackupSchedules;
+  readonly projectSchedules: ProjectBackupSchedules;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
 }
@@ -22,5 +24,11 @@ export function startMaking(life: Ctx, deps: MakingDeps): Making {
   serveUploads(life, deps);
   const schedules = new BackupSchedules(deps, scheduled);
   schedules.serve(life);
-  return { service: new BackupService(life, deps, manual), schedules, kinds: [manual, scheduled] };
+  const projectSchedules = new ProjectBackupSchedules(deps, schedules);
+  return {
+    service: new BackupService(life, deps, manual),
+    schedules,
+    projectSchedules,
+    kinds: [manual, scheduled],
+  };
 }

@@ -1,11 +1,15 @@
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
-import type { ProjectRequests } from '../../projects/project-requests.js';
+import type { Definitions } from '../../projects/definition/definitions.js';
+import type { ManifestFiles } from '../../projects/manifest-files.js';
+import type { ProjectReports } from '../../projects/reports.js';
+import type { ProjectTracker } from '../../projects/tracker.js';
+import type { ProjectSummaries } from '../projects/summaries.js';
 import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
 import type { State } from '../../../cluster/state/state.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { HostFiles } from '../../../docker/host-files.js';
+
 import type { VolumeDeps } from '../../../volumes/deps.js';
 import type { Integrity } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -30,8 +34,13 @@ export interface MakingDeps extends Pick<
   readonly snapshots: Pick<SnapshotService, 'estimate'>;
   readonly privateSnapshots: PrivateSnapshots;
   readonly engine: DockerClient;
-  readonly projects: Pick<ProjectRequests, 'describe'>;
-  readonly hostFiles: Pick<HostFiles, 'describeDirectory' | 'readRegularFile'>;
+  readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
+  readonly definitions: Pick<Definitions, 'withPresentFiles'>;
+  readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'survey'>;
+  readonly projectReports: Pick<ProjectReports, 'owners'>;
+  readonly summaries: ProjectSummaries;
+  /** The setting CLUSTER_API of this host. */
+  readonly sharesEngine: boolean;
   /** For how long a scheduled backup may hold writers. */
   readonly maxHoldMs: number;
 }

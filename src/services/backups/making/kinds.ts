@@ -4,7 +4,12 @@
  */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { periodNumber } from '../../../lib/time-schedule.js';
+import { roundSize } from '../../../lib/size.js';
+import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
+import { isBackedUpInPlace } from '../../projects/places/place.js';
+import { projectPlanOf } from '../projects/plan.js';
+import { changeSummary, knownSummary, type ProjectKey } from '../projects/summaries.js';
+import { backupNameOf } from './projects.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { releasedUpTo } from '../backup-health.js';
@@ -13,7 +18,13 @@ import type { Backup } from '../format.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
-import { dropsOf, dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
+import {
+  dropsOf,
+  dueBackup,
+  expiredBackups,
+  type ScheduledDirectory,
+  type ScheduledVolume,
+} from './retention.js';
 import {
   type BackupCheckpoint,
   backupCheckpoint,
@@ -47,7 +58,10 @@ const common = {
 export function manualBackupKind(deps: MakingDeps): BackupKind {
   const backUp = (ctx: Ctx, running: RunningBackup) =>
     new BackupRun(deps, running, 'manual').backUp(ctx, () =>
-      Promise.resolve(running.volumes.map((key) => ({ key }))),
+      Promise.resolve({
+        volumes: running.volumes.map((key) => ({ key })),
+        isProjectDue: running.parameters.project !== undefined,
+      }),
     );
   return {
     ...common,
@@ -80,15 +94,40 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
   const { dueAt, project } = running.parameters;
   const now = new Date(dueAt ?? Date.now());
+  const ofProject = await scheduledProject(ctx, deps, running);
   await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
-    return (await scheduledVolumes(ctx, deps, running, repository)).flatMap((scheduled): RunVolume[] => {
-      const { id, name } = scheduled.volume;
-      const place = dueBackup(earlier, scheduled, now, project !== undefined);
-      return place ? [{ key: { id, name }, place }] : [];
-    });
+    const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
+      (scheduled): RunVolume[] => {
+        const { id, name } = scheduled.volume;
+        const place = dueBackup(earlier, scheduled, now, project !== undefined);
+        return place ? [{ key: { id, name }, place }] : [];
+      },
+    );
+    if (ofProject === null) return { volumes, isProjectDue: false, placeOf: () => null };
+    const placeOf = (name: string) => dueBackup(earlier, ofProject.scheduledOf(name), now, true);
+    const { directories, isProtected, schedule } = ofProject;
+    const files = earlier.filter(
+      ({ kind, name, type }) => type === 'project' && name === project && kind === 'schedule',
+    );
+    // Without data, a protected project still has its files.
+    const hasOnlyFiles = isProtected && running.volumes.length + directories.length === 0;
+    const areFilesDue =
+      hasOnlyFiles &&
+      duePeriods(
+        schedule,
+        files.map(({ time }) => ({ createdAt: time, periods })),
+        now,
+      ).length > 0;
+    return {
+      volumes,
+      isProjectDue: areFilesDue || directories.some((name) => placeOf(name) !== null),
+      placeOf,
+    };
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
+  if (ofProject)
+    await changeSummary(ctx, deps, ofProject.key, (summary) => ({ ...summary, scheduled: scheduledBackup }));
   for (const volume of running.volumes)
     await deps.records
       .change(ctx, volume, (record) => backupFields.with(record, { scheduledBackup }))
@@ -128,6 +167,9 @@ async function removeExpired(
   if (!all.some((backup) => backup.run === run.id)) return false;
   for (const scheduled of await scheduledVolumes(ctx, deps, running, repository))
     await deps.reports.dropsFound(ctx, scheduled.volume, repository, dropsOf(all, scheduled));
+  const ofProject = await scheduledProject(ctx, deps, running);
+  const directories = ofProject?.directories.map(ofProject.scheduledOf) ?? [];
+  if (ofProject) await reportDrops(ctx, deps, ofProject, all);
   // In a damaged repository, an old backup may be the only one that can be restored.
   await deps.integrity.check(ctx, repository);
   const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
@@ -139,7 +181,11 @@ async function removeExpired(
     unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
   );
   const trusted = volumes.filter((one) => !unverified.includes(one));
-  const expired = expiredBackups(all, trusted, { id: run.id, hasReplaced });
+  const expired = expiredBackups(all, [...trusted, ...directories], {
+    id: run.id,
+    hasReplaced,
+    project: ofProject?.key.id,
+  });
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
@@ -159,6 +205,66 @@ async function removeExpired(
     throw reason;
   });
   return true;
+}
+
+/** The project of a run, with the schedule of its directories. */
+interface ScheduledProject {
+  readonly key: ProjectKey;
+  readonly isProtected: boolean;
+  readonly schedule: Schedule;
+  /** The names of the backups of its directories. */
+  readonly directories: readonly string[];
+  readonly scheduledOf: (directory: string) => ScheduledDirectory;
+}
+
+/** Any host can write a record, so the schedule that deletes comes from the files of this host. */
+async function scheduledProject(
+  ctx: Ctx,
+  deps: MakingDeps,
+  { parameters: { project: name } }: RunningBackup,
+): Promise<ScheduledProject | null> {
+  const { node, records, summaries, tracker } = deps;
+  // A project whose files cannot be read must not keep its volumes from their backups. The run reports that.
+  const survey = name === undefined ? null : await tracker.survey(ctx, name).catch(() => null);
+  if (name === undefined || survey === null) return null;
+  const { places, state } = survey;
+  const { id, lineage, protection } = state;
+  const { schedule } = projectPlanOf(records, { places: [...places], protection });
+  const summary = knownSummary(summaries, { id, name, node });
+  return {
+    key: { id, name },
+    isProtected: protection !== undefined,
+    schedule,
+    directories: places.filter(isBackedUpInPlace).map((place) => backupNameOf(name, place)),
+    scheduledOf: (directory) => ({
+      directory: { name: directory, lineage, source: id },
+      summary,
+      schedule,
+      releasedUpTo: summary.releasedDrops?.[directory] ?? 0,
+    }),
+  };
+}
+
+/** A directory whose disk is not mounted is empty, and its backup succeeds. */
+async function reportDrops(
+  ctx: Ctx,
+  deps: MakingDeps,
+  { directories, key, scheduledOf }: ScheduledProject,
+  all: readonly Backup[],
+): Promise<void> {
+  const drops = directories.flatMap((name) =>
+    dropsOf(all, scheduledOf(name))
+      .slice(-1)
+      .map(({ after, before }) => {
+        const sizes = `from ${roundSize(before.sizeBytes).text} to ${roundSize(after.sizeBytes).text}`;
+        const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
+        return { name, text, sequence: after.sequence ?? 0 };
+      }),
+  );
+  const known = knownSummary(deps.summaries, { ...key, node: deps.node }).drops ?? [];
+  for (const { text } of drops.filter((drop) => !known.some((one) => one.text === drop.text)))
+    await deps.reports.projectAtRisk(ctx, key.name, text);
+  await changeSummary(ctx, deps, key, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
 }
 
 function isOf({ id }: RunningBackup, { run }: Backup): boolean {
@@ -210,5 +316,13 @@ async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise
   });
   const { failure, parameters, volumes } = running;
   const subject = parameters.project ?? volumes[0]?.name ?? '';
-  if (failure !== null) await deps.reports.backupFailed(ctx, { subject, volumes, reason: failure });
+  if (failure === null) return;
+  const state =
+    parameters.project === undefined
+      ? null
+      : await deps.files.findState(parameters.project).catch(() => null);
+  const failed = { at: new Date().toISOString(), reason: failure.slice(0, 1000) };
+  if (state)
+    await changeSummary(ctx, deps, { id: state.id, name: subject }, (now) => ({ ...now, failure: failed }));
+  await deps.reports.backupFailed(ctx, { subject, volumes, reason: failure });
 }

@@ -42,7 +42,8 @@ const afterRoute: RequestRoute<string[], string[]> = {
 /** The volumes stay reserved while a command runs, so it needs a timeout. */
 const COMMAND_MS = 3_600_000;
 
-interface Labeled extends BackupLabels {
+/** A container, with what its labels ask of a backup. */
+export interface Labeled extends BackupLabels {
   readonly id: string;
   readonly name: string;
   readonly hasImage: boolean;
@@ -62,14 +63,23 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
       failures: withIgnoredLabels.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
     };
   });
-  deps.link.serveRequest(life, afterRoute, async (ctx, { input }) => {
-    const problems: string[] = [];
-    for (const user of await findLabeled(ctx, deps, input))
-      await runCommand(ctx, deps, user, 'post').catch((reason: unknown) =>
-        problems.push(AppError.from(reason).message),
-      );
-    return problems;
-  });
+  deps.link.serveRequest(life, afterRoute, async (ctx, { input }) =>
+    runPostCommands(ctx, deps, await findLabeled(ctx, deps, input)),
+  );
+}
+
+/** Returns the problems, which must not prevent the upload. */
+export async function runPostCommands(
+  ctx: Ctx,
+  deps: MakingDeps,
+  users: readonly Labeled[],
+): Promise<string[]> {
+  const problems: string[] = [];
+  for (const user of users)
+    await runCommand(ctx, deps, user, 'post').catch((reason: unknown) =>
+      problems.push(AppError.from(reason).message),
+    );
+  return problems;
 }
 
 /** Returns the hosts that have these volumes attached. */
@@ -119,9 +129,17 @@ export async function resumeContainers(
   return problems;
 }
 
-async function findLabeled(ctx: Ctx, { engine }: MakingDeps, volumes: readonly string[]): Promise<Labeled[]> {
+async function findLabeled(ctx: Ctx, deps: MakingDeps, volumes: readonly string[]): Promise<Labeled[]> {
+  return findLabeledAmong(ctx, deps, await deps.engine.runningUsers(ctx, volumes));
+}
+
+export async function findLabeledAmong(
+  ctx: Ctx,
+  { engine }: MakingDeps,
+  containers: readonly Pick<Labeled, 'id' | 'name'>[],
+): Promise<Labeled[]> {
   const labeled: Labeled[] = [];
-  for (const { id, name } of await engine.runningUsers(ctx, volumes)) {
+  for (const { id, name } of containers) {
     const container = await engine.inspect(ctx, 'containers', id);
     if (container === null) continue;
     const image = await engine.inspect(ctx, 'images', container.Image);
@@ -130,7 +148,8 @@ async function findLabeled(ctx: Ctx, { engine }: MakingDeps, volumes: readonly s
   return labeled;
 }
 
-async function runCommand(ctx: Ctx, deps: MakingDeps, user: Labeled, phase: Phase): Promise<void> {
+/** @throws `conflict` if the command fails */
+export async function runCommand(ctx: Ctx, deps: MakingDeps, user: Labeled, phase: Phase): Promise<void> {
   const command = user[phase];
   if (command === null) return;
   const limited = withDeadline(ctx, COMMAND_MS);

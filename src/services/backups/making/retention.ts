@@ -23,11 +23,25 @@ import {
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
 import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
-import { summaryOf } from '../volume-fields.js';
+import { type BackupSummary, summaryOf } from '../volume-fields.js';
 
 /** A volume with its schedule. */
-export interface ScheduledVolume {
+export interface ScheduledVolume extends Retention {
   readonly volume: VolumeRecord;
+}
+
+/** A directory or a local volume of a project, with the schedule of the project. */
+export interface ScheduledDirectory extends Retention {
+  /** The name of its backups, and the ID and the lineage of its project. */
+  readonly directory: Required<Pick<BackupIdentity, 'name' | 'lineage' | 'source'>>;
+  /** The last runs of its project. */
+  readonly summary: Pick<BackupSummary, 'failure' | 'last'>;
+}
+
+/** What has a series of backups. All that this file says of volumes holds for directories too. */
+export type Scheduled = ScheduledVolume | ScheduledDirectory;
+
+interface Retention {
   readonly schedule: Schedule;
   /** The user has released the sharp drops before the backup with this sequence number. */
   readonly releasedUpTo: number;
@@ -39,6 +53,8 @@ export interface FinishedRun {
   readonly id: string;
   /** True for a backup from an interrupted attempt, which this run has repeated. */
   readonly hasReplaced: (backup: Backup) => boolean;
+  /** The ID of its project. It is the source of the files of a project without volumes. */
+  readonly project?: string | undefined;
 }
 
 /**
@@ -57,16 +73,16 @@ interface SeriesBackup extends Backup {
  */
 export function dueBackup(
   all: readonly Backup[],
-  { schedule, volume }: ScheduledVolume,
+  scheduled: Scheduled,
   now: Date,
   needsFiles: boolean,
 ): SeriesPlace | null {
-  const series = seriesOf(all, volume);
+  const series = seriesOf(all, scheduled);
   const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
   const finished = series
     .filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run))
-    .filter((backup) => !isAfterLastSuccess(backup, volume));
-  const due = duePeriods(schedule, finished, now);
+    .filter((backup) => !isAfterLastSuccess(backup, scheduled));
+  const due = duePeriods(scheduled.schedule, finished, now);
   if (due.length === 0) return null;
   const last = series.at(-1);
   return {
@@ -81,8 +97,8 @@ export function dueBackup(
  * A run can save a volume and still fail, for example if its dump failed. The retry must then make a new
  * backup.
  */
-function isAfterLastSuccess({ id, time }: Backup, volume: VolumeRecord): boolean {
-  const { failure, last } = summaryOf(volume);
+function isAfterLastSuccess({ id, time }: Backup, scheduled: Scheduled): boolean {
+  const { failure, last } = 'volume' in scheduled ? summaryOf(scheduled.volume) : scheduled.summary;
   if (failure === undefined) return false;
   return last === undefined || (id !== last.id && Date.parse(time) > Date.parse(last.at));
 }
@@ -93,7 +109,7 @@ function isAfterLastSuccess({ id, time }: Backup, volume: VolumeRecord): boolean
  */
 export function expiredBackups(
   all: readonly Backup[],
-  volumes: readonly ScheduledVolume[],
+  volumes: readonly Scheduled[],
   run: FinishedRun,
 ): Backup[] {
   const ofVolumes = volumes.flatMap((scheduled) => expiredOfVolume(all, scheduled, run));
@@ -103,12 +119,12 @@ export function expiredBackups(
 }
 
 /** Returns the sharp drops for which backups of the volume stay, the oldest first. */
-export function dropsOf(all: readonly Backup[], scheduled: ScheduledVolume): Decline<Backup>[] {
-  return allSharpDrops(unreleased(seriesOf(all, scheduled.volume), scheduled), dataBytesOf);
+export function dropsOf(all: readonly Backup[], scheduled: Scheduled): Decline<Backup>[] {
+  return allSharpDrops(unreleased(seriesOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function expiredOfVolume(all: readonly Backup[], scheduled: ScheduledVolume, run: FinishedRun): Backup[] {
-  const series = seriesOf(all, scheduled.volume);
+function expiredOfVolume(all: readonly Backup[], scheduled: Scheduled, run: FinishedRun): Backup[] {
+  const series = seriesOf(all, scheduled);
   const counted = series.filter((one) => !run.hasReplaced(one));
   const complete = counted.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
   const expired = [
@@ -159,15 +175,17 @@ function withoutRepeatedPeriods(series: readonly SeriesBackup[]): SeriesBackup[]
  */
 function expiredProjectFiles(
   all: readonly Backup[],
-  volumes: readonly ScheduledVolume[],
+  volumes: readonly Scheduled[],
   expired: readonly Backup[],
   run: FinishedRun,
 ): Backup[] {
   const expiredIds = new Set(expired.map(({ id }) => id));
-  const staying = all.filter(({ id, type }) => type === 'volume' && !expiredIds.has(id));
+  const staying = all.filter(({ id, type }) => type !== 'project' && !expiredIds.has(id));
   const runsInUse = new Set(staying.map((one) => one.run));
   const isOwn = (files: Backup) =>
-    volumes.some(({ volume }) => volume.id === files.source) || expired.some((one) => one.run === files.run);
+    volumes.some((one) => originOf(one).source === files.source) ||
+    (run.project !== undefined && run.project === files.source) ||
+    expired.some((one) => one.run === files.run);
   const ofProjects = all.filter(({ kind, type }) => type === 'project' && kind === 'schedule');
   const newest = ofProjects.find((files) => files.run === run.id);
   const own = ofProjects.filter((files) => files !== newest && isOwn(files));
@@ -184,8 +202,14 @@ function replaces(later: Backup, earlier: Backup): boolean {
   return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
 }
 
-function unreleased(series: readonly SeriesBackup[], { releasedUpTo }: ScheduledVolume): SeriesBackup[] {
+function unreleased(series: readonly SeriesBackup[], { releasedUpTo }: Scheduled): SeriesBackup[] {
   return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
+}
+
+function originOf(scheduled: Scheduled): Pick<BackupIdentity, 'lineage' | 'source'> {
+  return 'volume' in scheduled
+    ? { lineage: lineageOf(scheduled.volume), source: scheduled.volume.id }
+    : scheduled.directory;
 }
 
 function dataBytesOf(backup: Backup): number {
@@ -196,9 +220,15 @@ function dataBytesOf(backup: Backup): number {
  * Returns the scheduled backups of a volume, the oldest first. `due` dates them, because the host that
  * uploads may have another clock.
  */
-function seriesOf(all: readonly Backup[], volume: VolumeRecord): SeriesBackup[] {
-  const isOwn = ({ kind, lineage, source, type }: Backup) =>
-    type === 'volume' && kind === 'schedule' && source === volume.id && lineage === lineageOf(volume);
+function seriesOf(all: readonly Backup[], scheduled: Scheduled): SeriesBackup[] {
+  const origin = originOf(scheduled);
+  const isOfSubject = ({ name, type }: Backup) =>
+    'volume' in scheduled ? type === 'volume' : type === 'directory' && name === scheduled.directory.name;
+  const isOwn = (backup: Backup) =>
+    isOfSubject(backup) &&
+    backup.kind === 'schedule' &&
+    backup.source === origin.source &&
+    backup.lineage === origin.lineage;
   return all
     .filter(isOwn)
     .map((backup) => ({ ...backup, createdAt: backup.due ?? backup.time }))

@@ -1,7 +1,7 @@
 /**
  * One run of a backup: it takes a private snapshot of its volumes at one point in time, uploads each, and
- * last the files of their project. The snapshot does not survive a crash, so an interrupted run starts over;
- * restic then sends only what the repository lacks.
+ * then the directories and last the files of their project. The snapshot does not survive a crash, so an
+ * interrupted run starts over; restic then sends only what the repository lacks.
  *
  * INVARIANTS
  * - The volumes are reserved only from the first command of a container to the last one, not during the
@@ -28,7 +28,17 @@ import type { Backup, BackupIdentity } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/backup-reports.js';
 import type { MakingDeps } from './deps.js';
-import { prepareContainers, resumeContainers, usingHostShape, usingHostsOf } from './labeled-containers.js';
+import { describePlace, isBackedUpInPlace } from '../../projects/places/place.js';
+import { changeSummary } from '../projects/summaries.js';
+import { directoriesOf, type DirectoryPlace, findHold, uploadDirectory } from './directories.js';
+import {
+  prepareContainers,
+  resumeContainers,
+  runCommand,
+  runPostCommands,
+  usingHostShape,
+  usingHostsOf,
+} from './labeled-containers.js';
 import { type ReadProject, readProject } from './projects.js';
 import type { SeriesPlace } from './retention.js';
 import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
@@ -53,6 +63,11 @@ export const backupCheckpoint = z.object({
   runs: z.int().default(0),
   /** The hosts whose containers wait for `resumeContainers`. */
   hosts: z.array(usingHostShape).default([]),
+  /**
+   * Containers of the project may be stopped for its directories, or wait for their commands after the
+   * backup.
+   */
+  holdsDirectories: z.boolean().default(false),
   /** The upload that has started and has not reported a result. */
   openUpload: z.object({ run: z.string(), volume: z.string() }).nullable().default(null),
   /** What users should know. */
@@ -73,7 +88,18 @@ export interface RunVolume {
   readonly place?: SeriesPlace;
 }
 
+/** What one run backs up. */
+export interface RunChoice {
+  readonly volumes: readonly RunVolume[];
+  /** The project needs a backup even if none of its volumes does. */
+  readonly isProjectDue: boolean;
+  /** For a schedule: returns null for a directory that needs no backup now. */
+  readonly placeOf?: (directory: string) => SeriesPlace | null;
+}
+
 const MAX_NOTES = 20;
+/** The checkpoint must stay small. */
+const MAX_RESULTS = 100;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
@@ -99,14 +125,14 @@ export class BackupRun {
     return runs > 1 ? `${this.#operation.id}-${String(runs)}` : this.#operation.id;
   }
 
-  /** Backs up the volumes that `choose` returns, and reports that. */
-  async backUp(ctx: Ctx, choose: () => Promise<readonly RunVolume[]>): Promise<void> {
+  /** Backs up what `choose` returns, and reports that. */
+  async backUp(ctx: Ctx, choose: () => Promise<RunChoice>): Promise<void> {
     await this.cleanUp(ctx);
     await this.#save(ctx, { runs: this.#saved.runs + 1, failures: [] });
     try {
       await this.invalidateOpenUpload(ctx);
-      const volumes = await choose();
-      if (volumes.length > 0) await this.#run(ctx, volumes);
+      const choice = await choose();
+      if (choice.volumes.length > 0 || choice.isProjectDue) await this.#run(ctx, choice);
     } catch (cause) {
       ctx.signal.throwIfAborted();
       await this.cleanUp(ctx);
@@ -125,6 +151,7 @@ export class BackupRun {
       await this.#addFailures(ctx, problems);
       await this.#save(ctx, { hosts: [] });
     }
+    await this.#releaseDirectories(ctx);
     await this.#operation.release(ctx);
   }
 
@@ -135,7 +162,7 @@ export class BackupRun {
     const { repositories, restic } = this.#deps;
     const repository = await repositories.get(ctx, this.#operation.parameters.repository);
     const saved = (await restic.list(ctx, repository)).find(
-      ({ name, run, type }) => type === 'volume' && run === openUpload.run && name === openUpload.volume,
+      ({ name, run, type }) => type !== 'project' && run === openUpload.run && name === openUpload.volume,
     );
     if (saved && !(await restic.invalidate(ctx, repository, saved.id))) {
       ctx.signal.throwIfAborted();
@@ -154,19 +181,34 @@ export class BackupRun {
     await this.#operation.remark(ctx, notes.join('; '));
   }
 
-  async #run(life: Ctx, volumes: readonly RunVolume[]): Promise<void> {
+  async #run(life: Ctx, { volumes, placeOf }: RunChoice): Promise<void> {
     const { project, repository } = this.#operation.parameters;
     const read = project === undefined ? null : await this.#readProject(life, project);
     await this.note(life, read?.notes ?? []);
-    const [takenAt, uploaded] = await this.#uploadVolumes(life, volumes);
-    if (read) await this.#uploadProject(life, read, uploaded);
+    if (volumes.length === 0 && read?.survey === null)
+      throw new AppError(
+        'not_found',
+        `this host has no containers of project ${read.description.name}, or may not read its files: run the command there`,
+      );
+    const [takenAt, uploaded] =
+      volumes.length > 0 ? await this.#uploadVolumes(life, volumes) : [new Date().toISOString(), []];
+    // A library that is newer than its database has only files too many, so the directories come second.
+    const directories = read ? await this.#uploadDirectories(life, read, placeOf) : [];
+    const files = read && (await this.#uploadProject(life, read, uploaded));
     const { failures } = this.#saved;
-    if (failures.length > 0)
-      throw new AppError('conflict', `the files of the volumes are saved, but ${failures.join('. Also, ')}`);
+    const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
+    if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
     await failPoint('before backup report');
     await this.#save(life, {
-      backups: uploaded.map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
+      backups: [...uploaded, ...directories]
+        .slice(0, MAX_RESULTS)
+        .map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
     });
+    if (read?.survey && files) {
+      const last = { id: files.id, repository, at: new Date().toISOString() };
+      const key = { id: read.survey.state.id, name: files.name };
+      await changeSummary(life, this.#deps, key, (now) => ({ ...now, last, failure: undefined }));
+    }
     const reported = volumes.map(({ key }, index): VolumeBackup => {
       return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
     });
@@ -290,10 +332,95 @@ export class BackupRun {
     }
   }
 
-  async #uploadProject(ctx: Ctx, { description }: ReadProject, uploaded: readonly Backup[]): Promise<void> {
+  /** A directory that fails does not keep the others from their backups. */
+  async #uploadDirectories(ctx: Ctx, read: ReadProject, placeOf: RunChoice['placeOf']): Promise<Backup[]> {
+    const due = directoriesOf(read).filter(({ backup }) => placeOf?.(backup) !== null);
+    if (due.length === 0) return [];
+    const { labeled, places: held, stopped } = await findHold(ctx, this.#deps, read.description.name, due);
+    const uploaded: Backup[] = [];
+    const upload = async (places: readonly DirectoryPlace[]) => {
+      for (const place of places)
+        uploaded.push(...(await this.#uploadDirectory(ctx, read, place, placeOf?.(place.backup))));
+    };
+    if (held.length > 0) {
+      await this.#save(ctx, { holdsDirectories: true });
+      for (const user of labeled) await runCommand(ctx, this.#deps, user, 'pre');
+      if (stopped.length > 0) await this.#operation.containers.suspend(ctx, stopped);
+      await upload(held);
+      await this.#releaseDirectories(ctx);
+    }
+    await upload(due.filter((place) => !held.includes(place)));
+    return uploaded;
+  }
+
+  async #uploadDirectory(
+    ctx: Ctx,
+    { description, survey }: ReadProject,
+    place: DirectoryPlace,
+    series?: SeriesPlace | null,
+  ): Promise<Backup[]> {
+    const { backup: name } = place;
+    const { id: source, lineage = '' } = survey?.state ?? {};
+    const identity = {
+      ...({ type: 'directory', name, lineage, source, run: this.id, kind: this.#kind } as const),
+      ...series,
+      project: description.name,
+    };
+    const onProgress = (doneBytes: number, totalBytes: number) => {
+      if (totalBytes > 0)
+        this.#operation.reportProgress(doneBytes, totalBytes, `uploading ${describePlace(place)}`);
+    };
+    try {
+      const repository = await this.#repositoryForHostFiles(ctx);
+      await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
+      const backup = await uploadDirectory(ctx, this.#deps, {
+        repository,
+        identity,
+        place,
+        places: description.places ?? [],
+        onProgress,
+      });
+      await this.#save(ctx, { openUpload: null });
+      await failPoint('after directory upload');
+      return [backup];
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
+      await this.#save(ctx, { openUpload: null });
+      await this.#addFailures(ctx, [`not ${describePlace(place)}: ${AppError.from(reason).message}`]);
+      return [];
+    }
+  }
+
+  /** Starts the containers that have stopped for the directories, and then runs their commands. */
+  async #releaseDirectories(ctx: Ctx): Promise<void> {
+    const deps = this.#deps;
+    const { project } = this.#operation.parameters;
+    if (!this.#saved.holdsDirectories || project === undefined) return;
+    const problems = await this.#operation.containers.resume(ctx);
+    const survey = await deps.tracker.survey(ctx, project);
+    const places = (survey?.places ?? [])
+      .filter(isBackedUpInPlace)
+      .map((place) => ({ ...place, backup: '' }));
+    problems.push(
+      ...(await runPostCommands(ctx, deps, (await findHold(ctx, deps, project, places)).labeled)),
+    );
+    await this.note(ctx, problems);
+    await this.#addFailures(ctx, problems);
+    await this.#save(ctx, { holdsDirectories: false });
+  }
+
+  async #uploadProject(
+    ctx: Ctx,
+    { description, survey }: ReadProject,
+    uploaded: readonly Backup[],
+  ): Promise<Backup> {
     const { name } = description;
-    const { lineage = '', source } = uploaded[0] ?? {};
-    await this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
+    const { lineage, source } = uploaded[0] ?? {
+      lineage: survey?.state.lineage ?? '',
+      source: survey?.state.id,
+    };
+    return this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
       identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
       files: filesOfProject({ ...description, volumes: uploaded.map((backup) => backup.name) }),
     });

@@ -24,7 +24,7 @@ import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf, isControlledBy } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
 import type { MakingDeps } from './deps.js';
-import { projectOfVolume } from './projects.js';
+import { findProject, projectOfVolume } from './projects.js';
 import { type BackupParameters, isComplete } from './run.js';
 import { knownDefault } from '../records.js';
 import { backupFields } from '../volume-fields.js';
@@ -75,6 +75,23 @@ export class BackupSchedules implements Schedule {
     );
   }
 
+  /** Begins the backup of a project of this host with its due volumes, or returns the one that is running. */
+  beginForProject(ctx: Ctx, project: string, repositoryName: string): Promise<OperationRecord> {
+    const { maxHoldMs, node, operations, repositories } = this.#deps;
+    return this.#locks.run('', ctx.signal, async () => {
+      const running = await this.#runningFor(ctx, project);
+      if (running) return running;
+      const [repository, now] = [await repositories.get(ctx, repositoryName), new Date()];
+      const { volumes } = await findProject(ctx, this.#deps, project);
+      return operations.begin(ctx, this.#kind, {
+        subject: project,
+        volumes: volumes.filter((name) => this.#joinsProjectBackup(name, repository, now)),
+        node,
+        parameters: { repository: repository.name, project, maxHoldMs, dueAt: now.toISOString() },
+      });
+    });
+  }
+
   subjects(): string[] {
     const { node, records } = this.#deps;
     const own = records.volumes().filter((volume) => isControlledBy(volume, node));
@@ -114,7 +131,8 @@ export class BackupSchedules implements Schedule {
         await records.fetch(ctx, name);
         if (state !== 'succeeded') failAlso(name);
       }
-      if (state !== 'succeeded') return 'failed';
+      const isIncluded = volumes.some((one) => one.id === volume.id);
+      if (state !== 'succeeded') return isIncluded ? 'failed' : 'postponed';
       // The operation may have been running already, for an earlier period or another repository.
       return this.dueRun(volume.name) === null ? 'done' : 'postponed';
     } catch (err) {
@@ -169,6 +187,9 @@ export class BackupSchedules implements Schedule {
     const volume = await requireVolume(ctx, this.#deps, key);
     const repository = await repositories.get(ctx, this.#planOf(volume).repository);
     const project = await projectOfVolume(ctx, this.#deps, key.name);
+    // Two runs would read the directories of the project at the same time.
+    const ofProject = project && (await this.#runningFor(ctx, project.name));
+    if (ofProject) return ofProject;
     const others = isAlone
       ? []
       : (project?.volumes ?? []).filter((name) =>
@@ -180,6 +201,13 @@ export class BackupSchedules implements Schedule {
       node: project ? node : (controllerOf(volume) ?? node),
       parameters: { repository: repository.name, project: project?.name, maxHoldMs, dueAt },
     });
+  }
+
+  async #runningFor(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
+    const { node, operations } = this.#deps;
+    return (await operations.runningOf(ctx, this.#kind)).find(
+      (one) => one.node === node && one.parameters.project === project,
+    );
   }
 
   /** A host whose plugin is restarting counts as available, because it resumes its operations. */

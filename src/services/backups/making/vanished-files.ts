@@ -59,7 +59,7 @@ async function readLastFiles(
   { description }: ReadProject,
 ): Promise<Files | null> {
   const volumes = description.configuration.volumes.flatMap((name) => records.readableVolume(name) ?? []);
-  const lineages = volumes.map(lineageOf);
+  const lineages = [...volumes.map(lineageOf), description.lineage];
   const own = (await restic.list(ctx, repository)).filter(
     (one) =>
       one.type === 'project' &&

@@ -249,21 +249,25 @@ function pathInBackup(pathInVolume: string): string {
   return path.resolve(DATA_PATH, `.${path.resolve('/', pathInVolume)}`);
 }
 
-function backupCommand({ dataDirectory, files, identity, image }: BackupRequest): ResticCommand {
+function backupCommand({ dataDirectory, files, identity, image, live }: BackupRequest): ResticCommand {
   const mounts =
     dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
   const tops = [
-    ...((image ?? dataDirectory) === undefined ? [] : [DATA_PATH]),
+    ...((image ?? dataDirectory ?? live) === undefined ? [] : [DATA_PATH]),
     ...files.map((file) => file.path.split('/', 2).join('/')),
   ];
   const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
+  const excludes = (live?.excludes ?? []).map((pattern) => `--exclude=${pattern}`);
   const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
   return {
-    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...new Set(tops)],
+    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...excludes, ...new Set(tops)],
     files,
-    mounts,
+    mounts: live ? [live.mount] : mounts,
     ...(image && imageAccessOf(image)),
-    ...(tops.includes(DATA_PATH) && { keepsAttributes: true, wrapper: surveyWrapper(files.length) }),
+    ...(tops.includes(DATA_PATH) && {
+      keepsAttributes: true,
+      wrapper: live ? [] : surveyWrapper(files.length),
+    }),
     capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
   };
 }

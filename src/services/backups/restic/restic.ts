@@ -14,7 +14,7 @@
  * killed, or that the Docker engine does not answer.
  */
 import type { Ctx } from '../../../context.js';
-import type { JobFile } from '../../../dataplane/jobs/jobs.js';
+import type { JobFile, JobMount } from '../../../dataplane/jobs/jobs.js';
 import { AppError, type ErrorCode } from '../../../errors.js';
 import type { RepositoryRecord } from '../repositories/repository-record.js';
 import type { Backup, BackupIdentity } from '../format.js';
@@ -88,6 +88,13 @@ export class NoRoomError extends AppError {
 /** Gets the progress of a call, about once a second. */
 export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 
+export interface LiveFiles {
+  /** Its target is `/data`, or a file in it. */
+  readonly mount: JobMount;
+  /** Patterns of restic for what is left out. */
+  readonly excludes: readonly string[];
+}
+
 /** What goes into one backup. */
 export interface BackupRequest {
   readonly identity: BackupIdentity;
@@ -95,6 +102,10 @@ export interface BackupRequest {
   readonly dataDirectory?: string | undefined;
   /** In place of `dataDirectory`: the copy of a volume, whose files become `/data`. */
   readonly image?: BackupImage | undefined;
+  /**
+   * In place of `dataDirectory`: files that programs may change meanwhile, so that nothing counts them first.
+   */
+  readonly live?: LiveFiles | undefined;
   /** Files below `/openebs` and `/files` (format.ts). */
   readonly files: readonly JobFile[];
   readonly onProgress?: OnProgress | undefined;

@@ -12,6 +12,8 @@ export type Selection = Pick<RestoreRequest, 'volume' | 'project' | 'atMs' | 'id
 export interface ChosenBackups {
   readonly volumes: readonly Backup[];
   readonly projects: readonly Backup[];
+  /** Also those that their project no longer has. Its description says which it needs. */
+  readonly directories: readonly Backup[];
   readonly notes: readonly string[];
   /** Why a volume is left out. One volume must not hold up all others. */
   readonly problems: readonly string[];
@@ -45,12 +47,16 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const isNamed = (backup: Backup) => named.some((one) => one === backup || isSameRun(one, backup));
   const eligible = upTo(wanted, selection.atMs, isNamed);
   const volumes: Backup[] = [];
+  const directories: Backup[] = [];
   const notes: string[] = [];
   const problems: string[] = [];
-  for (const [name, backups] of byName(eligible, 'volume')) {
+  for (const [name, all] of byName(eligible, 'volume', 'directory')) {
+    // `project protect` and `unprotect` change the kind of a volume, and leave its name.
+    const { type } = all.findLast(isNamed) ?? all.at(-1) ?? {};
+    const backups = all.filter((one) => one.type === type);
     const chosen = backups.findLast(isNamed) ?? newestUnlessAmbiguous(backups, inventory.presentOf(name));
     if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
-    else volumes.push(chosen);
+    else (type === 'volume' ? volumes : directories).push(chosen);
     if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
       notes.push(
         `another volume called ${name} has backups, too: "docker openebs backup ls ${name}" lists all`,
@@ -58,13 +64,17 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   }
   if (problems.length > 0 && !wantsAll(selection)) throw new AppError('conflict', problems.join('\n'));
   const tooNew = describeTooNew(inventory, selection, wanted, eligible);
-  const projects = [...byName(eligible, 'project').values()].flatMap((all) => filesFor(volumes, all) ?? []);
+  const projects = [...byName(eligible, 'project').values()].flatMap(
+    (all) => filesFor([...volumes, ...directories], all.filter(isNamed), all) ?? [],
+  );
   return {
     volumes,
+    directories,
     projects,
     notes: [
       ...notes,
       ...tooNew.notes,
+      ...describeNamesakes(directories),
       ...describeMixedRuns(volumes),
       ...describeFailedRuns(volumes, eligible),
       ...describeFuture(volumes, inventory),
@@ -106,12 +116,45 @@ export function wantsAll({ volume, project }: Selection): boolean {
 }
 
 function backupsOf(all: readonly Backup[], { volume, project }: Selection): readonly Backup[] {
-  if (volume !== undefined) return all.filter(({ type, name }) => type === 'volume' && name === volume);
+  if (volume !== undefined) return all.filter(({ type, name }) => type !== 'project' && name === volume);
   if (project === undefined) return all;
   // A volume belongs to the project that has used it last.
-  const tagged = all.filter((backup) => backup.type === 'volume' && backup.project !== undefined);
+  const tagged = all.filter((backup) => backup.type !== 'project' && backup.project !== undefined);
   const owners = new Map(tagged.map((backup) => [backup.name, backup.project]));
-  return all.filter(({ type, name }) => (type === 'project' ? name : owners.get(name)) === project);
+  // Two projects can write to one local volume, and each has backups of it.
+  const ownerOf = (one: Backup) => (one.type === 'directory' ? one.project : owners.get(one.name));
+  return all.filter((one) => (one.type === 'project' ? one.name : ownerOf(one)) === project);
+}
+
+/**
+ * Leaves out the backups of another host's project with the same name, if both have made backups side by
+ * side. A project that has ended before this one began may be the lost original, so the user must choose.
+ * @param lineage of the project on this host
+ */
+export function withoutNamesakes(
+  all: readonly Backup[],
+  project: string | undefined,
+  lineage: string | undefined,
+): readonly Backup[] {
+  const directories = all.filter((one) => one.type === 'directory' && one.project === project);
+  const first = directories.findIndex((one) => one.lineage === lineage);
+  if (first < 0) return all;
+  const foreign = new Set(directories.slice(first).map((one) => one.lineage));
+  const foreignRuns = new Set(
+    directories.filter((one) => one.lineage !== lineage && foreign.has(one.lineage)).map(runOf),
+  );
+  return all.filter((one) => !foreignRuns.has(runOf(one)));
+}
+
+/** A restore brings back one project with each name. */
+function describeNamesakes(directories: readonly Backup[]): string[] {
+  return [...Map.groupBy(directories, ({ project = '' }) => project)]
+    .filter(([, backups]) => new Set(backups.map(({ lineage }) => lineage)).size > 1)
+    .map(
+      ([project]) =>
+        `different projects have had the name ${project}, and only the one with the last backup is restored: ` +
+        `choose another one with --id, from "docker openebs backup ls --project ${project}"`,
+    );
 }
 
 function findById(backups: readonly Backup[], id: string): Backup {
@@ -144,8 +187,8 @@ function upTo(backups: readonly Backup[], atMs = Infinity, isNamed: (backup: Bac
   throw new AppError('not_found', text);
 }
 
-function byName(backups: readonly Backup[], type: Backup['type']): Map<string, Backup[]> {
-  const found = backups.filter((backup) => backup.type === type);
+function byName(backups: readonly Backup[], ...types: Backup['type'][]): Map<string, Backup[]> {
+  const found = backups.filter(({ type }) => types.includes(type));
   return Map.groupBy(
     found.toSorted((one, other) => one.name.localeCompare(other.name, 'en')),
     ({ name }) => name,
@@ -252,9 +295,17 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
  * Prefers the files that were saved with the data: newer ones may name a version of the application that does
  * not fit it.
  */
-function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
+function filesFor(
+  volumes: readonly Backup[],
+  named: readonly Backup[],
+  backups: readonly Backup[],
+): Backup | undefined {
   const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
-  return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);
+  return (
+    usable.findLast((files) => named.includes(files)) ??
+    usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ??
+    usable.at(-1)
+  );
 }
 
 /**

@@ -4,13 +4,21 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
-import { parseProjectName } from '../../projects/manifest.js';
+import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import type { OverrideContent } from '../../projects/definition/override-text.js';
+import { notesOnDefinition } from '../../projects/inspection.js';
+import { parseProjectName, textOf } from '../../projects/manifest.js';
+import { describePlace, gapOf } from '../../projects/places/place.js';
+import { isOwnNetwork } from '../../projects/replacement.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
 import {
   type Backup,
   needsUnknownFileSystem,
   PROJECT_FILE,
+  type ProjectDescription,
   projectDescriptionShape,
+  type SavedPlace,
   VOLUME_FILE,
   type VolumeDescription,
   volumeDescriptionShape,
@@ -28,17 +36,22 @@ export interface OpenBackup {
 
 /** Options and labels become a part of the record of an operation. */
 const MAX_VOLUME_BYTES = 64 * 1024;
-/** A project has up to 2 MiB of files, in base64. */
-const MAX_PROJECT_BYTES = 4 * 2 ** 20;
+/** A project has up to 2 MiB of files, in base64, and the configuration of its containers. */
+const MAX_PROJECT_BYTES = 16 * 2 ** 20;
 
 export function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
   return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeDescriptionShape);
 }
 
+export function readProjectDescription(ctx: Ctx, open: OpenBackup): Promise<ProjectDescription> {
+  return read(ctx, open, { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES }, projectDescriptionShape);
+}
+
 export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<ProjectBackup> {
   const name = parseProjectName(open.backup.name);
-  const file = { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES };
-  const { configuration, images } = await read(ctx, open, file, projectDescriptionShape);
+  const description = await readProjectDescription(ctx, open);
+  const { configuration, images, objects, places = [] } = description;
+  const { containers = [], networks = [] } = objects ?? {};
   const { source, files, volumes } = configuration;
   const notes = images
     .filter(({ reference }) => /^[^:@]*(:latest)?$/.test(reference.split('/').at(-1) ?? ''))
@@ -47,7 +60,55 @@ export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<Pro
         ? []
         : `the image ${reference} may be newer than the data now. At the backup, it was ${digest}`,
     );
-  return { name, source, files, volumes, notes };
+  const deployment = {
+    ...configuration,
+    images: images.map(({ digests: [digest] = [], ...image }) => ({ ...image, digest })),
+  };
+  const services = (configuration.contents?.services ?? []).filter((one) =>
+    containers.some(({ service }) => service === one.name),
+  );
+  const restored = places
+    .filter(({ backup, kind }) => backup !== undefined || kind === 'no data')
+    .flatMap((one) => [one.source, one.volume]);
+  return {
+    name,
+    source,
+    files,
+    volumes: volumes.filter((volume) => !restored.includes(volume) && !isAnonymousVolume(volume)),
+    places,
+    profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
+    unnamedVolumes: unnamedVolumesOf(description),
+    externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
+    gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
+    notes: [
+      ...notes,
+      ...places.flatMap(noteOnAbsent),
+      ...(objects ? notesOnDefinition({ project: name, containers, deployment }) : []),
+    ],
+  };
+}
+
+function noteOnAbsent(place: SavedPlace): string[] {
+  if (place.isLeftOut) return [`${describePlace(place)} was left out of the backup`];
+  return place.kind === 'read-only' ? [`the project reads ${place.source}, which is not in the backup`] : [];
+}
+
+/** Compose would give such a service a new, empty volume. */
+function unnamedVolumesOf({
+  configuration,
+  objects,
+  places = [],
+}: ProjectDescription): OverrideContent['mounted'] {
+  const texts = configuration.files.filter(({ mount }) => mount === undefined).map(textOf);
+  const isNamed = (name: string) =>
+    PROJECT_LABEL in labelsOf(objects?.volumes.find((one) => one.name === name)?.spec) ||
+    texts.some((text) => text.includes(name));
+  return places.flatMap(({ backup, key, kind, mounts, source }) => {
+    const isAnonymous = kind === 'local volume' && key !== source;
+    const volume = isAnonymous ? backup : source;
+    const isUnnamed = isAnonymous || (['volume', 'local volume'].includes(kind) && !isNamed(source));
+    return isUnnamed && volume !== undefined && mounts.length > 0 ? { volume, mounts } : [];
+  });
 }
 
 async function read<Description>(

@@ -2,7 +2,9 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { Configuration } from '../../projects/manifest.js';
-import { type Backup, backupShape } from '../format.js';
+import type { SavedNetwork } from '../../../docker/saved-container.js';
+import type { OverrideContent } from '../../projects/definition/override-text.js';
+import { type Backup, backupShape, type SavedPlace } from '../format.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
@@ -47,6 +49,8 @@ export interface RestorePlan {
   readonly restores: readonly PlannedRestore[];
   /** The backups of the files of projects. */
   readonly projects: readonly Backup[];
+  /** The backups of their directories and local volumes. The command restores those that a project needs. */
+  readonly directories: readonly Backup[];
   readonly notes: readonly string[];
   /** What it leaves out although the user has asked for it, and why. */
   readonly problems: readonly string[];
@@ -70,13 +74,28 @@ export interface BegunRestore {
 /** The files of a project as its backup has them. The command writes them, and must not trust their paths. */
 export interface RestoredProject extends Pick<Configuration, 'source' | 'files'> {
   readonly name: string;
+  /** The profiles of the services that had containers. */
+  readonly profiles?: readonly string[];
+  /** The volumes that its Compose files do not name, such as anonymous ones. */
+  readonly unnamedVolumes?: OverrideContent['mounted'];
 }
 
 /** The files of a project, with what the user should know before starting it. */
 export interface ProjectBackup extends RestoredProject {
   /** Docker's names of the volumes in its files. */
   readonly volumes: readonly string[];
+  readonly places: readonly SavedPlace[];
+  /** The networks that Compose does not create. */
+  readonly externalNetworks: readonly Pick<SavedNetwork, 'name' | 'spec'>[];
+  /** What the backup lacks, although the project needs it. */
+  readonly gaps: readonly string[];
   readonly notes: readonly string[];
+}
+
+/** Names the backup of a project's files. */
+export interface ProjectFilesRequest {
+  readonly repository: string;
+  readonly backup: Backup;
 }
 
 /** Restores backups, from any host. */
@@ -93,4 +112,15 @@ export interface RestoreRequests {
   begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore>;
   /** Reads the backup of a project's files. */
   readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup>;
+  /**
+   * Creates a local volume of a project unless it exists, and returns the path of its files on this host.
+   * @throws `conflict` if another kind of volume has the name
+   */
+  provideLocalVolume(ctx: Ctx, request: ProjectFilesRequest & { readonly name: string }): Promise<string>;
+  /**
+   * Gives a restored project its schedules and the answers of its user back, unless this host has a
+   * protection for it. Returns true if it is protected then.
+   * @param request `directory` is where its files are now
+   */
+  adoptProject(ctx: Ctx, request: ProjectFilesRequest & { readonly directory: string }): Promise<boolean>;
 }

@@ -18,12 +18,24 @@ import { isShared, parseVolumeName, replicaOf, storingNode } from '../../../volu
 import type { VolumeService } from '../../../volumes/requests/volume-service.js';
 import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import { takenNameError } from '../../../volumes/volume-errors.js';
-import type { Backup, VolumeDescription } from '../format.js';
+import type { DockerClient } from '../../../docker/client.js';
+import { isComposeLabel } from '../../../docker/container-labels.js';
+import { isWithin } from '../../projects/definition/file-names.js';
+import { parseProjectName } from '../../projects/manifest.js';
+import type { ManifestFiles } from '../../projects/manifest-files.js';
+import type { ProjectTracker } from '../../projects/tracker.js';
+import type { Backup, ProjectDescription, VolumeDescription } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
-import { chooseBackups, newerBackups, backupSubjectOf, wantsAll } from './choice.js';
-import { type OpenBackup, readProjectBackup, readVolumeDescription, recreationOf } from './descriptions.js';
+import { chooseBackups, newerBackups, backupSubjectOf, wantsAll, withoutNamesakes } from './choice.js';
+import {
+  type OpenBackup,
+  readProjectBackup,
+  readProjectDescription,
+  readVolumeDescription,
+  recreationOf,
+} from './descriptions.js';
 import {
   type Extraction,
   extractionKind,
@@ -37,6 +49,7 @@ import type {
   BegunRestore,
   PlannedRestore,
   ProjectBackup,
+  ProjectFilesRequest,
   RestorePlan,
   RestoreRequests,
   RestoreRequest,
@@ -52,6 +65,9 @@ export interface RestoreDeps
   readonly repositories: Repositories;
   readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get'>;
+  readonly engine: Pick<DockerClient, 'create' | 'inspect' | 'registerVolume'>;
+  readonly tracker: Pick<ProjectTracker, 'change'>;
+  readonly files: Pick<ManifestFiles, 'findState'>;
 }
 
 /** What a plan knows when it decides about one volume. */
@@ -96,7 +112,9 @@ export class Restores implements RestoreRequests {
       const volume = records.readableVolume(name);
       return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
     };
-    const backups = await restic.list(ctx, repository);
+    const { ids, project } = request;
+    const state = project === undefined || ids.length > 0 ? null : await this.#deps.files.findState(project);
+    const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage);
     const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, backups);
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
       throw new AppError('conflict', elsewhere.problems.join('\n'));
@@ -111,7 +129,13 @@ export class Restores implements RestoreRequests {
     const restores: PlannedRestore[] = [];
     const notes = [...choice.notes, ...elsewhere.notes];
     const problems = [...choice.problems, ...elsewhere.problems];
-    for (const backup of choice.volumes.filter(isCurrent)) {
+    const [directory] = request.volume === undefined ? [] : choice.directories;
+    if (directory && request.directory === undefined)
+      throw new AppError(
+        'invalid_argument',
+        `the backup of ${directory.name} has a directory or a local volume: add --to DIRECTORY, or use --project ${directory.project ?? ''}`,
+      );
+    for (const backup of [...choice.volumes, ...(directory ? [directory] : [])].filter(isCurrent)) {
       try {
         const planned = await this.#planOne(ctx, planning, backup);
         if (planned === null) notes.push(`volume ${backup.name} exists already, and stays as it is`);
@@ -125,6 +149,7 @@ export class Restores implements RestoreRequests {
       repository: repository.name,
       restores,
       projects: choice.projects.filter(isCurrent),
+      directories: choice.directories,
       notes,
       problems,
     };
@@ -136,6 +161,12 @@ export class Restores implements RestoreRequests {
     const repository = await repositories.get(ctx, request.repository);
     const source = { repository: repository.name, backup, paths: pathsOf(request), queue };
     if (action === 'extract') {
+      const running = this.#findRunning(
+        { request, repository, operations: await operations.running(ctx) },
+        backup,
+        target,
+      );
+      if (running !== undefined) return { operation: running, notes: [] };
       const extraction = { subject: target, volumes: [], node, parameters: { directory: target, source } };
       return { operation: (await operations.begin(ctx, this.#extraction, extraction)).id, notes: [] };
     }
@@ -215,6 +246,61 @@ export class Restores implements RestoreRequests {
     return readProjectBackup(ctx, { restic, repository: await repositories.get(ctx, repository), backup });
   }
 
+  async provideLocalVolume(
+    ctx: Ctx,
+    request: ProjectFilesRequest & { readonly name: string },
+  ): Promise<string> {
+    const { engine } = this.#deps;
+    const { name } = request;
+    const { objects } = await this.#readDescription(ctx, request);
+    // Compose knows its volumes by these. An option could bind the volume to any path.
+    const labels = Object.entries(objects?.volumes.find((one) => one.name === name)?.spec.Labels ?? {});
+    const spec = {
+      Driver: 'local',
+      Labels: Object.fromEntries(labels.filter(([label]) => isComposeLabel(label))),
+    };
+    if ((await engine.inspect(ctx, 'volumes', name)) === null)
+      await engine.create(ctx, 'volumes', name, spec);
+    const volume = await engine.inspect(ctx, 'volumes', name);
+    if (volume?.Driver === 'local' && !('device' in volume.Options)) return volume.Mountpoint;
+    throw new AppError('conflict', `another kind of volume has the name ${name} now`);
+  }
+
+  async adoptProject(
+    ctx: Ctx,
+    request: ProjectFilesRequest & { readonly directory: string },
+  ): Promise<boolean> {
+    const { configuration, lineage, protection: former } = await this.#readDescription(ctx, request);
+    if (lineage === undefined) return false;
+    const from = configuration.source.directory;
+    const moved = (key: string) =>
+      isWithin(key, from) ? posix.join(request.directory, posix.relative(from, key)) : key;
+    const protection = former && {
+      since: new Date().toISOString(),
+      options: former.options,
+      kept: former.kept.map(moved),
+      excluded: former.excluded.map(moved),
+      conversions: former.conversions.map((one) => ({ ...one, source: moved(one.source) })),
+      override: former.override && moved(former.override),
+    };
+    const repository = protection?.options['backup-repo'];
+    if (protection && repository && !this.#deps.repositories.known().some(({ name }) => name === repository))
+      protection.options = { ...protection.options, 'backup-repo': request.repository };
+    await this.#deps.tracker.change(ctx, parseProjectName(request.backup.name), (now) =>
+      now.protection ? now : { ...now, lineage, protection },
+    );
+    return protection !== undefined;
+  }
+
+  async #readDescription(ctx: Ctx, { backup, repository }: ProjectFilesRequest): Promise<ProjectDescription> {
+    const { repositories, restic } = this.#deps;
+    return readProjectDescription(ctx, {
+      restic,
+      repository: await repositories.get(ctx, repository),
+      backup,
+    });
+  }
+
   /**
    * Looks for newer backups elsewhere: after a change of `backup-repo`, the former repository has only stale
    * ones.
@@ -244,7 +330,7 @@ export class Restores implements RestoreRequests {
         });
       const newer = newerBackups(backups, listed, request);
       found.newer.push(...newer.map(backupSubjectOf));
-      const needed = newer.filter((one) => one.type === 'volume' && !isLeftAlone(one));
+      const needed = newer.filter((one) => one.type !== 'project' && !isLeftAlone(one));
       const text =
         `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(backupSubjectOf))}: ` +
         `repeat the command with --repo ${other.name}, or with --repo ${used.name} for what that one has`;

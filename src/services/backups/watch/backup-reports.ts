@@ -33,6 +33,8 @@ export interface BackupReports {
     repository: Pick<Repository, 'id' | 'name'>,
     drops: readonly Decline<Backup>[],
   ): Promise<void>;
+  /** Announces something about a project that its record shows too. The text completes "Project shop: ". */
+  projectAtRisk(ctx: Ctx, project: string, text: string): Promise<void>;
   /**
    * Call it after restoring a backup of the volume's own lineage. That backup becomes its last one, unless it
    * has a newer one.

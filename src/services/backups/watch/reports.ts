@@ -8,6 +8,7 @@ import { hasCode } from '../../../errors.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
 import { backupHealthOfAll, describeDrop, releasedUpTo } from '../backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
+import type { ProjectReports } from '../../projects/reports.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
@@ -19,6 +20,7 @@ export interface ReportsDeps {
   readonly records: CachedRecords & Pick<VolumeRecords, 'change' | 'volumes'>;
   readonly notifications: Pick<Notifications, 'send'>;
   readonly events: Pick<OwnEvents, 'note'>;
+  readonly projectReports: Pick<ProjectReports, 'all'>;
 }
 
 /**
@@ -132,12 +134,44 @@ export class Reports implements BackupReports {
     await this.#announce(ctx, 'failure', text);
   }
 
+  projectAtRisk(ctx: Ctx, project: string, text: string): Promise<void> {
+    return this.#announce(
+      ctx,
+      'failure',
+      `Project ${project}: ${text}. "docker openebs status" says what to do.`,
+    );
+  }
+
+  /** Call it at the end of a rehearsal, but not for a cancellation. */
+  rehearsed(
+    ctx: Ctx,
+    project: string,
+    { isSuccess, text }: { readonly isSuccess: boolean; readonly text: string },
+  ): Promise<void> {
+    const action = isSuccess ? 'verify' : 'verify-fail';
+    this.#deps.events.note({
+      type: 'project',
+      action,
+      actorId: project,
+      attributes: { result: text.slice(0, MAX_REASON_LENGTH) },
+    });
+    const result = `The rehearsal of project ${project} has ${isSuccess ? 'succeeded' : 'failed'}: ${text}`;
+    return this.#announce(ctx, isSuccess ? 'success' : 'failure', result);
+  }
+
   #announce(ctx: Ctx, outcome: 'success' | 'failure', text: string): Promise<void> {
-    const { notifications, records } = this.#deps;
+    const { notifications, projectReports, records } = this.#deps;
     const problems = Object.entries(backupHealthOfAll(records)).flatMap(([name, health]) =>
       health.problems.map((problem) => `volume ${name}: ${problem.text}`),
     );
-    return notifications.send(ctx, { outcome, text, otherProblems: outcome === 'success' ? problems : [] });
+    const gaps = projectReports
+      .all()
+      .flatMap(({ gaps, name }) => gaps.map(({ what }) => `project ${name}: ${what}`));
+    return notifications.send(ctx, {
+      outcome,
+      text,
+      otherProblems: outcome === 'success' ? [...problems, ...gaps] : [],
+    });
   }
 
   async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {

@@ -50,7 +50,7 @@ export interface VerificationDeps {
   readonly pools: Pools;
   readonly populator: Populator;
   readonly repositories: Pick<Repositories, 'get'>;
-  readonly restic: Pick<Restic, 'check' | 'list' | 'readFile' | 'restore'>;
+  readonly restic: Pick<Restic, 'check' | 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly reports: Pick<Reports, 'verified' | 'verificationFailed'>;
 }
 

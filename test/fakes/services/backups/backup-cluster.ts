@@ -16,14 +16,18 @@ import type { ComposeSource } from '../../../../src/docker/compose-source.js';
 import { PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
-import type { ProjectView } from '../../../../src/services/projects/project-requests.js';
+import { createProjectExtension } from '../../../../src/services/backups/projects/extension.js';
+import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
+import { clusterExtension as ofProjects } from '../../../../src/services/projects/hosts/records.js';
+import type { Scan } from '../../../../src/services/projects/places/scan.js';
+import { FakeDisk } from '../projects/disk.js';
+import { createTracking, type Tracking } from '../projects/tracking.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
-import type { RegularFile } from '../../../../src/docker/host-files.js';
+
 import { type Collection, parseInspection } from '../../../../src/docker/shapes.js';
-import type { TarEntry } from '../../../../src/docker/tar.js';
-import { AppError } from '../../../../src/errors.js';
+
 import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
 import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
@@ -43,10 +47,16 @@ export class BackupCluster extends UndoCluster {
   volumeFields: JsonObject = {};
   readonly imageLabels: Labels = {};
   hasImage = true;
-  /** The paths in `files` that root may not read. */
-  readonly unreadable = new Set<string>();
-  /** The files of both hosts, by path. */
-  readonly files = new Map<string, string>();
+  /** The files of both hosts. */
+  readonly disk = new FakeDisk();
+  readonly unreadable = this.disk.unreadable;
+  readonly files = this.disk.files;
+  /** What a scan finds in a path that is no file in `files`. */
+  readonly scans = new Map<string, Partial<Scan> | null>();
+  /** By host. */
+  readonly trackings = new Map<string, Tracking>();
+  /** The setting CLUSTER_API. */
+  sharesEngine = false;
   /** What the runs have reported, such as `ok db` and `failed db: REASON`. */
   readonly reported: string[] = [];
   /** The same for each removal of old backups: null, or why it has failed. */
@@ -55,7 +65,7 @@ export class BackupCluster extends UndoCluster {
   readonly alarms: string[] = [];
   /** What the labels of the containers say about the files of their project. */
   source: ComposeSource = { directory: '/srv/shop', files: ['/srv/shop/compose.yml'], envFiles: [] };
-  /** The paths of the host that each container mounts. */
+  /** The paths of the host that each container mounts. `:ro` at the end makes one read-only. */
   readonly binds: string[] = [];
   /** The labels of each volume. */
   readonly volumeLabels: Labels = {};
@@ -91,13 +101,37 @@ export class BackupCluster extends UndoCluster {
   }
 
   protected override extensions(): Extensions[] {
-    return [...super.extensions(), { volumes: volumeExtension, cluster: clusterExtension }];
+    return [
+      ...super.extensions(),
+      { cluster: ofProjects },
+      { volumes: volumeExtension, cluster: clusterExtension },
+    ];
   }
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     const { node } = parts;
-    const reports = this.#reports(parts);
+    const { records } = parts;
+    const engine = this.#projectEngine(node);
+    const tracking = createTracking(life, {
+      node,
+      records,
+      engine,
+      state: this.memory,
+      disk: this.disk,
+      directory: this.hosts[node as Node].directory,
+      scanOf: (source) =>
+        this.files.has(source)
+          ? { type: 'file' }
+          : this.scans.get(source) === null
+            ? null
+            : { ...this.scans.get(source) },
+      notify: (text) => this.alarms.push(text),
+    });
+    this.trackings.set(node, tracking);
+    const summaries = createProjectSummaries({ node, state: this.memory, cache: records.cache });
+    tracking.reports.extensions.push(createProjectExtension({ records, summaries }));
+    const reports = this.#reports(parts, tracking);
     const repositories = fakeRepositories(this.repositories);
     const integrity = new Integrity({ restic: this.restic, repositories, reports });
     this.integrities.set(node, integrity);
@@ -121,13 +155,13 @@ export class BackupCluster extends UndoCluster {
       notifications: new Notifications(this.memory),
       snapshots: built.service,
       privateSnapshots: built.privateSnapshots,
-      engine: this.#projectEngine(node),
-      projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
-      hostFiles: {
-        readRegularFile: (_ctx, file, maxBytes) =>
-          Promise.resolve().then(() => this.#readFile(file, maxBytes)),
-        describeDirectory: () => Promise.resolve(stub<TarEntry>({ mode: 0o755, uid: 0, gid: 0 })),
-      },
+      engine,
+      files: tracking.files,
+      definitions: tracking.definitions,
+      tracker: tracking.tracker,
+      projectReports: tracking.reports,
+      summaries,
+      sharesEngine: this.sharesEngine,
       maxHoldMs: 30_000,
     });
     this.#making.set(node, making);
@@ -144,9 +178,10 @@ export class BackupCluster extends UndoCluster {
     return { ...request, dataDirectory: file };
   }
 
-  #reports({ records }: PluginParts): BackupReports {
+  #reports({ records }: PluginParts, { reports: projectReports }: Tracking): BackupReports {
     const real = new Reports({
       records,
+      projectReports,
       notifications: {
         send: (_ctx, { outcome, text }) => {
           if (outcome === 'failure') this.alarms.push(text);
@@ -163,6 +198,7 @@ export class BackupCluster extends UndoCluster {
       },
       repositoryChecked: real.repositoryChecked.bind(real),
       dropsFound: real.dropsFound.bind(real),
+      projectAtRisk: real.projectAtRisk.bind(real),
       retentionEnded: (_ctx, _volumes, failure) => Promise.resolve(void this.retentions.push(failure)),
       backupFailed: async (caller, run) => {
         await real.backupFailed(caller, run);
@@ -196,6 +232,7 @@ export class BackupCluster extends UndoCluster {
       runningUsers: (ctx, volumes) => engine.runningUsers(ctx, volumes),
       stopContainer: (ctx, id) => engine.stopContainer(ctx, id),
       userContainers: () => Promise.resolve(this.#listed(node)),
+      list: (ctx, collection) => engine.list(ctx, collection),
       runInContainer: (_ctx, { container, text, user }) => {
         this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
         return Promise.resolve(text === 'false' ? 1 : 0);
@@ -218,23 +255,32 @@ export class BackupCluster extends UndoCluster {
         Status: { id: (await this.read(key))?.id },
         ...this.volumeFields,
       };
-    const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
+    const { directory, envFiles, files } = this.source;
+    const ofCompose = {
+      'com.docker.compose.service': key,
+      'com.docker.compose.project.working_dir': directory,
+      'com.docker.compose.project.config_files': files.join(','),
+      'com.docker.compose.project.environment_file': envFiles.join(','),
+    };
+    const own = this.labels.get(key) ?? {};
+    const Config = {
+      Image: 'app',
+      Labels: { ...this.imageLabels, ...(PROJECT_LABEL in own && ofCompose), ...own },
+    };
+    const container = this.engines[node as Node].containers.get(key);
     return {
-      Id: key,
+      Id: container?.id ?? key,
+      State: { Running: container?.isRunning },
       Name: key,
       Image: 'sha256:2',
       Config,
-      HostConfig: { Binds: this.binds.map((file) => `${file}:/bound`) },
+      HostConfig: {
+        Binds: [
+          `${this.#volumeOf(node, key)}:/data`,
+          ...this.binds.map((file, index) => file.replace(/(:ro)?$/, `:/bound${String(index)}$1`)),
+        ],
+      },
       Mounts: [{ Name: this.#volumeOf(node, key) }],
     };
-  }
-
-  #readFile(file: string, maxBytes: number): RegularFile | null {
-    const text = this.files.get(file);
-    if (text === undefined) return null;
-    if (this.unreadable.has(file))
-      throw new AppError('conflict', `cannot read ${file} completely: let root on its host read it`);
-    const entry = stub<TarEntry>({ mode: 0o640, uid: 5, gid: 6 });
-    return { entry, content: Buffer.byteLength(text) > maxBytes ? null : Buffer.from(text) };
   }
 }

@@ -110,7 +110,7 @@ export class FakeRestic implements Restic {
 
   async backup(ctx: Ctx, { name }: Repository, request: BackupRequest): Promise<Backup> {
     await this.#begin('backup', ctx);
-    const data = this.directories.get(request.dataDirectory ?? '') ?? {};
+    const data = this.directories.get(request.dataDirectory ?? request.live?.mount.source ?? '') ?? {};
     const files = Object.fromEntries(request.files.map(({ path, content }) => [path, String(content)]));
     const sizeBytes = sizeOf(data);
     this.#count += 1;

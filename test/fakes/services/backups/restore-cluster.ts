@@ -9,7 +9,7 @@ import {
   beginRequestShape,
   restoreRequestShape,
 } from '../../../../src/services/backups/restore/restore-requests.js';
-import { Restores } from '../../../../src/services/backups/restore/restores.js';
+import { type RestoreDeps, Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import { adminClientOf, type EngineClient } from '../../../../src/cli/clients.js';
@@ -154,11 +154,17 @@ export class RestoreCluster extends UndoCluster {
       populator,
       users,
       jobs: { run },
-      engine: { registerVolume: register },
+      engine: stub<RestoreDeps['engine']>({ registerVolume: register }),
+      tracker: { change: () => Promise.resolve() },
+      files: { findState: () => Promise.resolve(null) },
       restic: this.restic,
       repositories: fakeRepositories(),
       notifications: new Notifications(this.memory),
-      reports: new Reports({ ...parts, notifications: { send: () => Promise.resolve() } }),
+      reports: new Reports({
+        ...parts,
+        projectReports: { all: () => [] },
+        notifications: { send: () => Promise.resolve() },
+      }),
     });
     this.#restores.set(parts.node, restores);
     return [...others, ...restores.kinds];

@@ -1,4 +1,8 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
+import type { ContainerSpec } from '../../../../src/docker/shapes.js';
+import { PROJECT_FILE, type ProjectDescription } from '../../../../src/services/backups/format.js';
+import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
+import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { type Backup, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import { type BackupWatch, buildBackupWatch } from '../../../../src/services/backups/watch/build.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
@@ -23,6 +27,7 @@ export class WatchCluster extends UndoCluster {
   readonly repositories = [fakeRepository()];
   readonly notifications = new Notifications(this.memory);
   readonly #watches = new Map<string, BackupWatch>();
+  #rehearsals: Rehearsals | undefined;
 
   /** Starts both hosts, and creates `db` with these options. */
   static async withVolume(options: Record<string, string> = {}): Promise<WatchCluster> {
@@ -34,6 +39,51 @@ export class WatchCluster extends UndoCluster {
 
   watch(node: Node): BackupWatch {
     return this.#watches.get(node)!;
+  }
+
+  /**
+   * Puts a backup of the project `shop` into the repository. Its services have these specs, and the volume
+   * `db`.
+   */
+  async backUpProject(specs: Readonly<Record<string, ContainerSpec>>): Promise<void> {
+    const { id: lineage } = (await this.read('db'))!;
+    const identity = { lineage, run: 'run', kind: 'manual', project: 'shop' } as const;
+    const image = { reference: 'shop:1', id: 'sha256:5' };
+    this.engines.one.images.set(image.id, {});
+    const containers = Object.entries(specs).map(([name, spec]) => {
+      return { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
+    });
+    const description: ProjectDescription = {
+      schema: 1,
+      name: 'shop',
+      host: 'one',
+      configuration: {
+        source: { directory: '', files: [], envFiles: [] },
+        files: [],
+        services: null,
+        volumes: ['db'],
+      },
+      images: [],
+      volumes: ['db'],
+      objects: { containers, networks: [], volumes: [] },
+      places: [
+        { kind: 'volume', source: 'db', key: 'db', mounts: [], isLeftOut: false, stopsForBackup: false },
+      ],
+    };
+    await this.restic.backup(ctx, fakeRepository(), {
+      identity: { ...identity, type: 'volume', name: 'db' },
+      files: [],
+    });
+    const files = [{ path: PROJECT_FILE, content: JSON.stringify(description) }];
+    await this.restic.backup(ctx, fakeRepository(), {
+      identity: { ...identity, type: 'project', name: 'shop' },
+      files,
+    });
+  }
+
+  /** Begins the rehearsal of `shop` on host one. */
+  beginRehearsal(isScheduled = false): Promise<OperationRecord> {
+    return this.on('one', () => this.#rehearsals!.begin(ctx, { project: 'shop', isScheduled }));
   }
 
   /** Puts a backup of a volume into the repository, and reports it. */
@@ -95,9 +145,29 @@ export class WatchCluster extends UndoCluster {
     const { populator } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const repositories = fakeRepositories(this.repositories);
     const { notifications, restic } = this;
-    const watch = buildBackupWatch({ ...parts, populator, repositories, restic, notifications });
+    const watch = buildBackupWatch({
+      ...parts,
+      populator,
+      repositories,
+      restic,
+      notifications,
+      projectReports: { all: () => [] },
+    });
+    const rehearsals = new Rehearsals({
+      ...parts,
+      populator,
+      repositories,
+      restic,
+      reports: watch.reports,
+      engine: this.engines[parts.node as Node],
+      jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
+      files: { findDefinition: () => Promise.resolve(null), findState: () => Promise.resolve(null) },
+      summaries: createProjectSummaries({ node: parts.node, state: this.memory, cache: parts.records.cache }),
+      settleMs: 0,
+    });
+    if (parts.node === 'one') this.#rehearsals = rehearsals;
     this.#watches.set(parts.node, watch);
-    return [...kinds, watch.verifications.kind];
+    return [...kinds, watch.verifications.kind, rehearsals.kind];
   }
 
   async #reportPool(node: Node): Promise<void> {

@@ -59,6 +59,14 @@ export const rows: Row[] = [
     },
   },
   {
+    kind: 'rehearsal',
+    async prepare() {
+      const cluster = await WatchCluster.withVolume();
+      await cluster.backUpProject({ web: { HostConfig: { Binds: ['db:/data'] } } });
+      return sceneOf(cluster, { node: 'one', complete: ['data'], begin: () => cluster.beginRehearsal() });
+    },
+  },
+  {
     kind: 'verification',
     async prepare() {
       const cluster = await WatchCluster.withVolume();

@@ -1,5 +1,6 @@
 import { manualBackupKind, scheduledBackupKind } from '../../../../src/services/backups/making/kinds.js';
 import { backupDefaultRecord, pruneRecord } from '../../../../src/services/backups/records.js';
+import { projectBackupsRecord } from '../../../../src/services/backups/projects/summaries.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import { restoreKind } from '../../../../src/services/backups/restore/restore-kinds.js';
 import { backupFields } from '../../../../src/services/backups/volume-fields.js';
@@ -11,6 +12,7 @@ testUntrustedFields({
   sources: 'src/services/backups/**/*.ts',
   records: {
     backupDefault: backupDefaultRecord,
+    projectBackups: projectBackupsRecord,
     prune: pruneRecord,
     repository: repositoryRecord,
     volume: backupFields,
@@ -23,12 +25,13 @@ testUntrustedFields({
   harmless: {
     backup: 'repository dueAt node volumes run volume notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
+    projectBackups: 'node name id repository at reason repositoryId text releasedDrops',
     prune: 'at',
     repository: 'name id node createdAt',
     restore: 'labels repository name lineage run project periods due source time queue schedules snapshot',
     'scheduled backup': 'repository dueAt node volumes run volume notes failures name id',
     verification: 'name id repository time',
     volume:
-      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId',
+      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject',
   },
 });

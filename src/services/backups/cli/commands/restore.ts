@@ -19,7 +19,7 @@ export const restoreCommand: Command = withOptions({
     '"docker openebs backup repo add" with the URL and the password of the repository.',
   arguments: [{ type: text('VOLUME', volumeName.suggest), isOptional: true }],
   options: {
-    project: optional(text('NAME'), 'Restore the volumes and the files of this Compose project'),
+    project: optional(text('NAME'), 'Restore the volumes, directories and files of this Compose project'),
     all: flag('Restore all volumes that are missing, and the files of all projects'),
     repo: optional(repositoryName, 'Read this repository'),
     at: optional(pointInTime, 'Take the newest backup up to this time: 2026-12-24, "2026-12-24 18:30", 3h'),
@@ -31,9 +31,12 @@ export const restoreCommand: Command = withOptions({
     pool: optional(text('POOL'), 'Store new volumes in this pool'),
     size: optional(text('SIZE'), 'Give the new volume this size (default: its former one)'),
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
-    files: optional(oneOf(['keep', 'replace']), 'Keep or replace Compose files that differ from the backup'),
+    files: optional(
+      oneOf(['keep', 'replace']),
+      'Keep or replace Compose files that differ; keep also leaves directories',
+    ),
     filesIn: optional(text('DIRECTORY'), 'Write the files of each project to DIRECTORY/PROJECT'),
-    yes: flag('Do not ask before writing the files of projects where the backup says', 'y'),
+    yes: flag('Do not ask before writing files and directories where the backup says', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
   load: async () => (await import('../restore/restore.js')).restoreBackups,

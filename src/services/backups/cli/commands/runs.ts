@@ -9,7 +9,7 @@ export const backupRunCommands: readonly Command[] = [
     summary: 'Back up a volume or a Compose project',
     details:
       'Works on any host. It reads a snapshot, so containers keep running. The backup of a project has all of its openebs volumes at\n' +
-      'one point in time, and its Compose files. No schedule ever removes a backup that this command has made.',
+      'one point in time, its Compose files, and its directories and local volumes as they are.\nNo schedule ever removes a backup that this command has made.',
     arguments: [{ type: text('VOLUME', volumeName.suggest), isOptional: true }],
     options: {
       project: optional(text('NAME'), 'Back up this Compose project'),
@@ -28,8 +28,9 @@ export const backupRunCommands: readonly Command[] = [
     details:
       'A schedule keeps the last backup from before a volume has lost half of its data. Once you release it, the next scheduled\n' +
       'backup removes it if it is beyond the numbers of the schedule.',
-    arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isRepeated: true }],
+    arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isOptional: true, isRepeated: true }],
     options: {
+      project: optional(text('NAME'), 'Release the directories of this Compose project'),
       always: flag('Also after later drops, until you run the command without this option'),
     },
     load: async () => (await import('../create.js')).releaseBackups,

@@ -9,18 +9,23 @@ import {
 import { oneOf, text } from '../../../../cli/command-line/values.js';
 import { nodeName, volumeName } from '../../../../cli/commands/shared.js';
 
+import { repositoryName } from './repositories.js';
+
 const service = { type: oneOf(notificationKinds) };
 
 export const backupWatchCommands: readonly Command[] = [
   withOptions({
     name: 'backup verify',
-    summary: 'Restore the last backup of volumes, and compare the files',
+    summary: 'Prove that the last backup of volumes, or of a project, can be restored',
     details:
       'Checks the repository, restores the backup into a temporary volume, and compares each file with the checksums that the\n' +
       'backup has taken from the original. The volume does not change. Without VOLUME, it verifies all that have a backup.\n' +
-      'For a schedule, use the option backup-verify of a volume.',
+      'With --project, it also starts the project on the restored data, without a network, and waits for its health checks.\n' +
+      'For a schedule, use the option backup-verify of a volume, or of "docker openebs project protect".',
     arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isOptional: true, isRepeated: true }],
     options: {
+      project: optional(text('NAME'), 'Rehearse the restore of this Compose project'),
+      repo: optional(repositoryName, 'With --project: read this repository'),
       node: optional(nodeName, 'Host for the temporary volume (default: the one that stores the volume)'),
       pool: optional(text('POOL'), 'Pool for the temporary volume (default: that of the volume)'),
       readAll: flag('Also download and check the data of all other backups in the repository'),

@@ -2,9 +2,9 @@
  * Writes the files of a Compose project from a backup. Root does that, and the repository is untrusted input.
  *
  * INVARIANTS
- * - It writes only below the project's directory. It follows no link there, writes into no hidden
- *   subdirectory, and writes no file that a login would run.
- * - The user has named that directory, or has agreed to it (consent.ts).
+ * - It follows no link below the project's directory, writes into no hidden subdirectory and no directory of
+ *   the system, and writes no file that a login would run.
+ * - The user has named the directory, or has agreed to each path (consent.ts).
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
 import { lstat, readdir, readFile, rename, rmdir, stat } from 'node:fs/promises';
@@ -14,7 +14,14 @@ import { nameByTime } from '../../../../lib/snapshot-names.js';
 import { few, forShell, plain, quote } from '../../../../lib/text.js';
 import type { RestoredProject } from '../../restore/restore-requests.js';
 import { exitCodes, Failure } from '../../../../cli/command.js';
-import { DEFAULT_FILES, OVERRIDE_FILES } from '../../../projects/cli/configuration.js';
+import {
+  DEFAULT_FILES,
+  defaultOverrideOf,
+  hasDefaultName,
+  isWithin,
+  OVERRIDE_FILES,
+} from '../../../projects/definition/file-names.js';
+import { overrideText } from '../../../projects/definition/override-text.js';
 import { openDirectory, pathIn, wouldBeRealPath } from '../../../projects/cli/project-files.js';
 
 /** What the user has said about the files of projects. */
@@ -41,6 +48,8 @@ export interface FilesPlan {
   readonly directory: string;
   readonly files: readonly PlannedFile[];
   readonly notes: readonly string[];
+  /** The files that the project will lack. */
+  readonly gaps: readonly string[];
   /** The shell command that starts the project. */
   readonly start: string;
 }
@@ -55,6 +64,10 @@ const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|
  * finds programs in `bin`.
  */
 const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;
+/** Other programs trust or run the files in these directories, wherever they are. */
+const TRUSTED = /\/\.(ssh|git|gnupg|config|docker)(\/|$)/;
+/** To replace one of these would take the files of all users or all projects away. */
+const HOLDS_OTHERS = /^\/(|home|root|var|home\/[^/]+)$/;
 /** The subdirectory for files that were outside the project's directory. */
 const ELSEWHERE = 'restored-from-elsewhere';
 
@@ -66,41 +79,134 @@ const ELSEWHERE = 'restored-from-elsewhere';
 export async function planProjectFiles(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
   rejectInvisibleCharacters(project);
   try {
-    return await makePlan(project, choices);
+    return await makePlan(withRestoredVolumes(project), choices);
   } catch (cause) {
     if (cause instanceof Failure) throw cause;
     throw refusal(project, `cannot be checked: ${(cause as Error).message}`);
   }
 }
 
-async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
+/** Adds a Compose file that gives the services their restored anonymous volumes. */
+function withRestoredVolumes(project: RestoredProject): RestoredProject {
+  const { files, source, unnamedVolumes: mounted = [] } = project;
+  const first = files.find((file) => file.path === source.files[0])?.copy;
+  if (mounted.length === 0 || !first) return project;
+  const isDefault = source.files.length === 1 && hasDefaultName(source);
+  const file = isDefault ? defaultOverrideOf(source) : path.join(source.directory, 'compose.restored.yaml');
+  const comment = [
+    '# Written by "docker openebs backup restore". Without it, Compose would give these services empty volumes.',
+  ];
+  const base64 = Buffer.from(overrideText({ comment, mounted, withDriver: [] })).toString('base64');
+  return {
+    ...project,
+    source: { ...source, files: [...source.files.filter((one) => one !== file), file] },
+    files: [
+      ...files.filter((one) => one.path !== file),
+      { path: file, realPath: file, copy: { ...first, base64 } },
+    ],
+  };
+}
+
+async function findPlace(project: RestoredProject, { filesIn }: FileChoices): Promise<Place> {
+  if (filesIn === undefined)
+    return { named: '/', directory: await wouldBeRealPath(path.resolve('/', project.source.directory)) };
   // The project's name comes from the backup, so a symbolic link with that name must not be followed.
-  const named = choices.filesIn === undefined ? null : await wouldBeRealPath(path.resolve(choices.filesIn));
-  const directory =
-    named === null
-      ? await wouldBeRealPath(path.resolve('/', project.source.directory))
-      : path.join(named, project.name);
+  const named = await wouldBeRealPath(path.resolve(filesIn));
+  return { named, directory: path.join(named, project.name) };
+}
+
+/** Where a path of a project goes. */
+export interface Destination {
+  /** Absolute, and without links, except its last part. */
+  readonly target: string;
+  /** It may not go to its place, so it goes to a subdirectory of the project. */
+  readonly isElsewhere: boolean;
+}
+
+/** Returns where a directory, or a file that containers write, goes. */
+export async function destinationOf(
+  project: RestoredProject,
+  former: string,
+  choices: FileChoices,
+): Promise<Destination> {
+  const { directory, named } = await findPlace(project, choices);
+  const isOwn = isWithin(path.resolve('/', former), path.resolve('/', project.source.directory));
+  const wanted = isOwn ? path.join(directory, relativePath(project, former)) : path.resolve('/', former);
+  const resolved = path.join(await wouldBeRealPath(path.dirname(wanted)), path.basename(wanted));
+  // A link such as `data -> /mnt/disk/data` is usual. The question shows where it leads.
+  const target = await wouldBeRealPath(resolved);
+  // Data is often in a hidden directory of its project, such as `.data`.
+  const isTrusted =
+    isOwn &&
+    isWithin(target, directory) &&
+    !TRUSTED.test(target) &&
+    !isHidden(path.relative(named, directory));
+  const isAllowed =
+    // With `--files-in`, no question shows it.
+    (choices.filesIn === undefined || (isOwn && isWithin(target, directory))) &&
+    (isTrusted || !isHidden(target)) &&
+    (isOwn && SYSTEM.test(named) ? isWithin(target, directory) : !SYSTEM.test(target)) &&
+    !LOGIN.test(`${target}/`) &&
+    !HOLDS_OTHERS.test(target) &&
+    plain(target) === target;
+  if (isAllowed) return { target, isElsewhere: false };
+  const elsewhere = path.resolve(directory, ELSEWHERE, `.${path.resolve('/', plain(former))}`);
+  await rejectUnsafeTarget(project, path.join(elsewhere, 'file'), { directory, named });
+  return { target: elsewhere, isElsewhere: true };
+}
+
+/**
+ * Returns the former place of a file outside of the project's directory; null if a backup may not write
+ * there.
+ */
+async function outsidePlaceOf(
+  project: RestoredProject,
+  former: string,
+  { filesIn }: FileChoices,
+): Promise<string | null> {
+  const file = path.resolve('/', former);
+  if (filesIn !== undefined || isWithin(file, path.resolve('/', project.source.directory))) return null;
+  const target = path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
+  return SYSTEM.test(target) || LOGIN.test(target) || isHidden(path.dirname(target)) ? null : target;
+}
+
+async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
+  const { directory, named } = await findPlace(project, choices);
+  const gaps: string[] = [];
+  const outside = new Map<string, string>();
   const found: PlannedFile[] = [];
   const notes: string[] = [];
-  for (const { path: former, copy } of project.files) {
+  for (const { path: former, copy, mount } of project.files) {
     if (copy === null) continue;
-    const target = path.join(directory, placeOf(project, directory, former));
     const content = Buffer.from(copy.base64, 'base64');
+    const isOutside = !isInside(project, directory, former);
+    const there =
+      isOutside && choices.filesIn === undefined
+        ? await compare(path.resolve('/', former), content)
+        : 'missing';
+    // A file that the project only borrows, such as a certificate, may have been renewed.
+    if (there === 'same' || (there === 'different' && mount !== undefined)) {
+      outside.set(former, former);
+      continue;
+    }
+    const own = await outsidePlaceOf(project, former, choices);
+    if (own !== null) outside.set(former, former);
+    const target = own ?? path.join(directory, placeOf(project, directory, former));
     const state = await compare(target, content);
     found.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
-    if (!isInside(project, directory, former))
-      notes.push(
+    if (isOutside && own === null)
+      (choices.filesIn === undefined ? gaps : notes).push(
         `${quote(former, 200)} is outside of the project's directory, or in a place that other programs trust: if you trust the path, copy the file there from ${target}`,
       );
   }
   const isKept = choices.files === 'keep';
   const files = found.filter(({ state }) => state === 'missing' || (state === 'different' && !isKept));
-  for (const { target } of files)
-    await rejectUnsafeTarget(project, target, { named: named ?? '/', directory });
+  for (const { target } of files) await rejectUnsafeTarget(project, target, { named, directory });
   const different = found.filter(({ state }) => state === 'different').map(({ target }) => target);
   if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   if (isKept) notes.push(...different.map((file) => `kept ${file}, which differs from the backup`));
-  return { directory, files, notes, start: startCommand(project, directory) };
+  const nameOf = (file: string) => outside.get(file) ?? placeOf(project, directory, file);
+  return { directory, files, notes, gaps, start: startCommand(project, directory, nameOf) };
 }
 
 /** With a line break, a path could add lines to the question, or print a command of its own. */
@@ -238,15 +344,15 @@ function differenceError({ name }: RestoredProject, files: readonly string[]): F
 }
 
 /** Adds only the options that Compose cannot derive by itself. */
-function startCommand(project: RestoredProject, directory: string): string {
-  const files = project.source.files.map((file) => placeOf(project, directory, file));
-  const envFiles = project.source.envFiles.map((file) => placeOf(project, directory, file));
+function startCommand(project: RestoredProject, directory: string, nameOf: (file: string) => string): string {
+  const [files, envFiles] = [project.source.files.map(nameOf), project.source.envFiles.map(nameOf)];
   const areDefault = files.every((file) => [...DEFAULT_FILES, ...OVERRIDE_FILES].includes(file));
   const words = [
     ...(path.basename(directory) === project.name ? [] : ['--project-name', project.name]),
     ...(files[0]?.includes('/') ? ['--project-directory', '.'] : []),
     ...(areDefault ? [] : files.flatMap((file) => ['--file', file])),
     ...(envFiles.join() === '.env' ? [] : envFiles.flatMap((file) => ['--env-file', file])),
+    ...(project.profiles ?? []).flatMap((profile) => ['--profile', profile]),
   ];
   return ['cd', forShell(directory), '&& docker compose', ...words.map(forShell), 'up -d'].join(' ');
 }

@@ -5,7 +5,9 @@
 import type { FileRights } from '../../../../lib/files.js';
 import { type CommandContext, exitCodes, Failure } from '../../../../cli/command.js';
 import { table } from '../../../../cli/output/table.js';
+import { isWithin } from '../../../projects/definition/file-names.js';
 import type { FilesPlan, PlannedFile } from './compose-files.js';
+import type { PlannedDirectory } from './project-directories.js';
 
 /** The options that answer the question. */
 export interface ConsentOptions {
@@ -22,14 +24,23 @@ export async function confirmFiles(
   context: Pick<CommandContext, 'input' | 'printError'>,
   plans: readonly FilesPlan[],
   { filesIn, yes }: ConsentOptions,
+  planned: readonly PlannedDirectory[] = [],
 ): Promise<void> {
-  const writing = plans.filter(({ files }) => files.length > 0);
-  if (writing.length === 0 || filesIn !== undefined) return;
-  const rows = writing.flatMap(({ files }) => files.map(rowOf));
+  const writing = filesIn === undefined ? plans.filter(({ files }) => files.length > 0) : [];
+  // `--files-in` says nothing about a local volume, whose name comes from the backup.
+  const places = planned.filter(
+    ({ place, replaces }) => filesIn === undefined || (place.kind === 'local volume' && replaces),
+  );
+  if (writing.length + places.length === 0) return;
+  const rows = [...writing.flatMap(({ files }) => files.map(rowOf)), ...places.map(rowOfDirectory)];
   context.printError(table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
   if (yes) return;
   // The question repeats all directories, because a long list of files may scroll one off the screen.
-  const directories = writing.map(({ directory }) => directory).join(', ');
+  const targets = [...writing.flatMap(({ files }) => files), ...places].map(({ target }) => target);
+  const own = writing.map(({ directory }) => directory);
+  const directories = [...own, ...targets.filter((target) => !own.some((one) => isWithin(target, one)))].join(
+    ', ',
+  );
   const otherwise = 'choose the place yourself with "--files-in DIRECTORY"';
   if (!context.input.isTerminal)
     throw new Failure(
@@ -43,6 +54,11 @@ export async function confirmFiles(
 
 function rowOf({ directoryRights, rights, state, target }: PlannedFile): string[] {
   return [target, state === 'missing' ? 'create' : 'replace', textOf(rights), textOf(directoryRights)];
+}
+
+function rowOfDirectory({ place, replaces, target }: PlannedDirectory): string[] {
+  const name = place.kind === 'local volume' ? `volume ${target}` : `${target}${place.isFile ? '' : '/'}`;
+  return [name, replaces ? 'replace' : 'create', 'as in the backup', ''];
 }
 
 function textOf({ gid, mode, uid }: FileRights): string {

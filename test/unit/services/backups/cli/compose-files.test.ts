@@ -3,6 +3,7 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import {
+  destinationOf,
   type FileChoices,
   planProjectFiles,
   writeProjectFiles,
@@ -85,12 +86,44 @@ it('writes through no link', async () => {
   expect(read('victim/file')).toBe('mine');
 });
 
-it('keeps files from outside of the directory, and from hidden directories, in a folder of their own', async () => {
-  const lines = await restore(shop(['compose.yaml', '../up.env', at('else.env'), '.ssh/authorized_keys']));
-  expect(fs.readdirSync(root)).toEqual(['shop']);
+it('puts files from outside of the directory back, but not where other programs trust them', async () => {
+  const trusted = ['.ssh/authorized_keys', at('.hidden/else.env'), '/etc/cron.d/openebs-forged'];
+  const project = shop(['compose.yaml', '../up.env', ...trusted]);
+  const { gaps } = await planProjectFiles(project, { filesIn: undefined, files: undefined });
+  await restore(project);
+  expect(fs.readdirSync(root)).toEqual(['shop', 'up.env']);
   expect(fs.readdirSync(at('shop'))).toEqual(['compose.yaml', 'restored-from-elsewhere']);
-  expect(read(`shop/restored-from-elsewhere${at('up.env')}`)).toBe('saved');
-  expect(lines.filter((line) => line.includes('copy the file there'))).toHaveLength(3);
+  expect(read('shop/restored-from-elsewhere/etc/cron.d/openebs-forged')).toBe('saved');
+  expect(gaps).toEqual(trusted.map(() => expect.stringContaining('copy the file there') as string));
+});
+
+it('writes nothing outside of the place that the user has named', async () => {
+  await restore(shop(['compose.yaml', '../up.env']), { filesIn: at('new') });
+  expect(fs.readdirSync(root)).toEqual(['new']);
+  expect(read(`new/shop/restored-from-elsewhere${at('up.env')}`)).toBe('saved');
+});
+
+it.each([
+  ['shop/data', false],
+  ['shop/.data/db', false],
+  ['media', false],
+  ['shop/.git/hooks', true],
+  ['.config/app', true],
+  ['/etc/cron.d', true],
+  ['/var/spool/cron', true],
+  ['/root', true],
+  ['/home/ada/.ssh', true],
+  ['/', true],
+  ['shop/link/cron.d', true],
+])('decides whether the directory %s may go to its place', async (name, isElsewhere) => {
+  fs.mkdirSync(at('shop'));
+  fs.symlinkSync('/etc', at('shop/link'));
+  const former = name.startsWith('/') ? name : at(name);
+  const found = await destinationOf(shop(['compose.yaml']), former, { filesIn: undefined, files: undefined });
+  expect(found).toEqual({
+    isElsewhere,
+    target: isElsewhere ? join(at('shop/restored-from-elsewhere'), former).replace(/\/$/, '') : former,
+  });
 });
 
 it('writes through no link that appears after the plan', async () => {

@@ -305,14 +305,17 @@ it('fails if a file is gone that the last backup has, also on another host and i
   await backUp();
 });
 
-it('reads no file of a project that mounts no openebs volume, even if one has its label', async () => {
+it('reads for another host no file of a project that mounts no openebs volume, even if one has its label', async () => {
   const cluster = await start();
   cluster.labels.set('mail', { [PROJECT_LABEL]: 'shop' });
   await cluster.engines.two.create(ctx, 'containers', 'mail', { Image: 'app' });
   cluster.volumeLabels[PROJECT_LABEL] = 'shop';
   for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
-  const { notes } = await cluster.backUp('shop', { type: 'project' });
-  expect(notes).toContainEqual(expect.stringContaining('not kept: the Compose files'));
+  const request = { type: 'project', name: 'shop' } as const;
+  const { remark } = await cluster.ended(
+    await cluster.on('one', () => cluster.making('one').service.begin(ctx, request)),
+  );
+  expect(remark).toContain('not kept: the Compose files');
   expect(Object.keys(cluster.restic.stored.at(-1)!.files)).toEqual(['/openebs/project.json']);
 });
 
@@ -323,6 +326,7 @@ it('goes on after the user has accepted that all files of a project are gone', a
   cluster.files.set('/srv/shop/compose.yml', 'services: {}');
   await backUp();
   cluster.files.clear();
+  await cluster.trackings.get('two')!.files.forget('shop');
   await expect(backUp()).rejects.toThrow('backup create --project shop --repo main --allow-missing-files');
   await backUp(true);
   await backUp();
@@ -332,8 +336,8 @@ it('keeps the mounted files of a project that is down, and says which files it n
   const cluster = await start({ [PROJECT_LABEL]: 'shop' });
   const backUp = () => cluster.backUp('shop', { type: 'project' });
   cluster.volumeLabels[PROJECT_LABEL] = 'shop';
-  cluster.binds.push('/srv/shop/nginx.conf');
-  cluster.files.set('/srv/shop/compose.yml', 'services: { db: { env_file: db.env } }');
+  cluster.binds.push('/srv/shop/nginx.conf:ro');
+  cluster.files.set('/srv/shop/compose.yml', 'services: { app: { env_file: db.env } }');
   for (const name of ['nginx.conf', 'db.env']) cluster.files.set(`/srv/shop/${name}`, name);
   await backUp();
   cluster.labels.set('app', {});
@@ -393,7 +397,7 @@ it('backs up the volumes of a project from two hosts at one time, and then its f
     expect(backup).toMatchObject({ run: begun.id, project: 'shop' });
   const { '/openebs/project.json': description = '', ...plain } = cluster.restic.stored[2]!.files;
   expect(Object.keys(plain)).toEqual(
-    ['compose.yml', 'sub/more.yml', 'db.env', 'sub/key'].map((name) => `/files/srv/shop/${name}`),
+    ['compose.yml', 'sub/more.yml', 'sub/key', 'db.env'].map((name) => `/files/srv/shop/${name}`),
   );
   expect(projectDescriptionShape.parse(JSON.parse(description))).toMatchObject({
     host: 'two',

@@ -344,11 +344,12 @@ it('keeps the files of a project that is down, and still counts its external vol
   const cluster = await start('daily:1');
   cluster.labels.set('app', { [PROJECT_LABEL]: 'shop' });
   await cluster.run('one', 'app', 'db');
-  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  cluster.files.set('/srv/shop/compose.yml', 'services: { app: {} }');
   await checkOn(cluster, '2026-03-01');
   cluster.labels.set('app', {});
   await checkOn(cluster, '2026-03-02');
-  expect(cluster.contents()).toEqual(['shop: project', 'db: 2026-03-02']);
+  expect(cluster.contents()).toEqual(['db: 2026-03-02', 'shop: project']);
+  expect(cluster.restic.stored[1]?.files).toHaveProperty(['/files/srv/shop/compose.yml']);
   expect(cluster.restic.stored.map(({ backup }) => backup.project)).toEqual(['shop', 'shop']);
   cluster.labels.set('app', { [PROJECT_LABEL]: 'shop' });
   await checkOn(cluster, '2026-03-03');

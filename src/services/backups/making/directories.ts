@@ -1,0 +1,121 @@
+/**
+ * Backs up the directories and local volumes of a project where they are. There is no snapshot of them, so a
+ * backup stops the containers of a database while it reads that.
+ */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { MissingSourceError } from '../../../dataplane/jobs/jobs.js';
+import { usedContainersOf } from '../../../docker/container-spec.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { AppError } from '../../../errors.js';
+import { isWithin } from '../../projects/definition/file-names.js';
+import { observeContainers } from '../../projects/observation.js';
+import { describePlace } from '../../projects/places/place.js';
+import { jobMountOf } from '../../projects/places/scan.js';
+import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
+import { parseLocation } from '../restic/location.js';
+import type { OnProgress, Repository } from '../restic/restic.js';
+import type { MakingDeps } from './deps.js';
+import { findLabeledAmong, type Labeled } from './labeled-containers.js';
+import type { ReadProject } from './projects.js';
+
+/** A place that has backups of its own. */
+export type DirectoryPlace = SavedPlace & { readonly backup: string };
+
+/** The containers that must do something for the backup of some directories. */
+export interface Hold {
+  /** They are read while the containers are stopped, or between their commands. */
+  readonly places: readonly DirectoryPlace[];
+  readonly stopped: readonly SavedContainer[];
+  readonly labeled: readonly Labeled[];
+}
+
+/** What the plugin leaves beside a directory. It has the same data a second time. */
+const LEFTOVERS = ['*.before-openebs*', '*.from-openebs-*', '*.before-restore-*', '.openebs-restore-*'];
+
+export function directoriesOf({ description }: Pick<ReadProject, 'description'>): DirectoryPlace[] {
+  return (description.places ?? []).filter((place): place is DirectoryPlace => place.backup !== undefined);
+}
+
+/**
+ * Finds the running containers that write to these places, and that stop or have commands in their labels.
+ */
+export async function findHold(
+  ctx: Ctx,
+  deps: MakingDeps,
+  project: string,
+  places: readonly DirectoryPlace[],
+): Promise<Hold> {
+  const running = (await observeContainers(ctx, deps, project)).containers.filter(
+    ({ wasRunning }) => wasRunning,
+  );
+  const writersOf = (some: readonly DirectoryPlace[]) =>
+    running.filter(({ service }) =>
+      some.some(({ mounts }) => mounts.some((one) => one.service === service && !one.isReadOnly)),
+    );
+  const labeled = (await findLabeledAmong(ctx, deps, writersOf(places))).filter(
+    ({ post, pre }) => (pre ?? post) !== null,
+  );
+  const writers = writersOf(places.filter(({ stopsForBackup }) => stopsForBackup));
+  // A container loses its network if the one that owns it restarts.
+  const follows = ({ spec }: SavedContainer) =>
+    usedContainersOf(spec).some((key) => writers.some(({ id }) => id === key));
+  const hasCommand = (place: DirectoryPlace) =>
+    writersOf([place]).some(({ id }) => labeled.some((one) => one.id === id));
+  return {
+    places: places.filter((place) => place.stopsForBackup || hasCommand(place)),
+    stopped: running.filter((one) => writers.includes(one) || follows(one)),
+    labeled,
+  };
+}
+
+/** Asks for the backup of one place. */
+export interface DirectoryUpload {
+  readonly repository: Repository;
+  readonly identity: BackupIdentity;
+  readonly place: DirectoryPlace;
+  /** All places of the project. */
+  readonly places: readonly SavedPlace[];
+  readonly onProgress: OnProgress;
+}
+
+/** @throws `not_found` if the place is gone; RepositoryError */
+export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: DirectoryUpload): Promise<Backup> {
+  const { identity, onProgress, place, repository } = upload;
+  const { isFile = false, kind, source } = place;
+  const gone = new AppError(
+    'not_found',
+    `${describePlace(place)} does not exist: mount its disk, or put it back`,
+  );
+  // For a job, Docker would create a volume that is missing.
+  if (kind === 'local volume' && (await deps.engine.inspect(ctx, 'volumes', source)) === null) throw gone;
+  const content = `${JSON.stringify({ schema: 1, project: identity.project, source }, null, 2)}\n`;
+  try {
+    return await deps.restic.backup(ctx, repository, {
+      identity,
+      live: {
+        mount: jobMountOf(place, isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH),
+        excludes: excludesOf(deps, upload),
+      },
+      files: [{ path: DIRECTORY_FILE, content }],
+      onProgress,
+    });
+  } catch (reason) {
+    throw reason instanceof MissingSourceError ? gone : reason;
+  }
+}
+
+/** Leaves out the other places below it, and what would make the backup contain itself or all volumes. */
+function excludesOf({ paths }: MakingDeps, { place, places, repository }: DirectoryUpload): string[] {
+  if (place.kind === 'local volume') return [];
+  const location = parseLocation(repository.url);
+  const others = places
+    .filter((one) => one !== place && (one.backup !== undefined || one.isLeftOut))
+    .map(({ source }) => source);
+  const inside = [...others, paths.state, ...(location.kind === 'directory' ? [location.path] : [])].filter(
+    (other) => other !== place.source && isWithin(other, place.source),
+  );
+  const literal = (other: string) =>
+    path.join(DATA_PATH, path.relative(place.source, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
+  return [...inside.map(literal), ...LEFTOVERS];
+}

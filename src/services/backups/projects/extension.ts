@@ -1,0 +1,146 @@
+/** Tells the projects service what backups promise for a project, and where they fail. */
+import { AppError } from '../../../errors.js';
+import { quote } from '../../../lib/text.js';
+import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-schedule.js';
+import type { ProjectRecord } from '../../projects/hosts/records.js';
+import { type Gap, isBackedUpInPlace } from '../../projects/places/place.js';
+import type { ExtensionReport, ProjectExtension } from '../../projects/reports.js';
+import { describeLast, isOverdue } from '../backup-health.js';
+import { type BackupPlan, backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
+import { backupKeys, knownDefault, knownRepositoryNames } from '../records.js';
+import { repositoryRecord } from '../repositories/repository-record.js';
+import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
+import { type PlanRecords, projectPlanOf, volumeRecordsOf } from './plan.js';
+import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
+
+export interface ExtensionDeps {
+  readonly records: PlanRecords;
+  readonly summaries: Pick<ProjectSummaries, 'known'>;
+}
+
+export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
+  const invalid = (name: string, text: string, allowed: string): never => {
+    throw new AppError('invalid_argument', `invalid option ${name} ${quote(text)}: use ${allowed}`);
+  };
+  return {
+    options: {
+      backup: (text) => readBackupSchedule(text) ?? invalid('backup', text, scheduleSyntax),
+      'backup-repo'(text) {
+        checkRepositoryOption(deps.records, text);
+        return text;
+      },
+      'backup-verify': (text) =>
+        [...periods, 'none'].includes(text)
+          ? text
+          : invalid('backup-verify', text, `${periods.join(', ')} or none`),
+    },
+    reportOn: (project) => reportOn(deps, project),
+  };
+}
+
+function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord): ExtensionReport {
+  const plan = projectPlanOf(records, project);
+  const summary = knownSummary(summaries, project);
+  const { last, rehearsal } = summary;
+  const isPromised = plan.schedule.size > 0;
+  const hint =
+    knownRepositoryNames(records).length === 0
+      ? 'none until you add a repository: docker openebs backup repo add NAME URL'
+      : 'no schedule';
+  const rehearsed = rehearsal && `${rehearsal.at}: it ran again after ${String(rehearsal.seconds)} s`;
+  return {
+    isPromised,
+    facts: [
+      ['backups', isPromised ? formatSchedule(plan.schedule) : hint],
+      ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
+      ['rehearsals', plan.verification ?? ''],
+      ['last rehearsal', rehearsed ?? ''],
+    ],
+    gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
+    problems: [
+      ...backupProblems(records, project, plan, summary),
+      ...rehearsalProblems(project, plan, summary),
+    ],
+  };
+}
+
+/** `backup=none` is the user's answer, so it is no gap. */
+function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectRecord): Gap[] {
+  return places.flatMap(({ isLeftOut, kind, source }) => {
+    const volume = kind === 'volume' && !isLeftOut ? records.readableVolume(source) : null;
+    if (volume === null || backupFields.of(volume).backupSchedule === 'none') return [];
+    if (backupPlanOf(volume, knownDefault(records)).schedule.size > 0) return [];
+    return {
+      what: `its other volumes have a backup schedule, but volume ${source} has none`,
+      todo: `docker openebs project protect ${name}. To leave it out: docker openebs volume update ${source} -o backup=none`,
+    };
+  });
+}
+
+function backupProblems(
+  records: PlanRecords,
+  project: ProjectRecord,
+  plan: BackupPlan,
+  summary: ProjectBackupSummary,
+): Gap[] {
+  const { name, places, protection } = project;
+  const { drops = [], failure, last } = summary;
+  const create = `docker openebs backup create --project ${name}`;
+  const shrunk = drops.map(({ text }) => ({
+    what: text,
+    todo: `check that its disk is mounted. If nothing is missing: docker openebs backup release --project ${name}`,
+  }));
+  const volumes = volumeRecordsOf(records, places);
+  const isReportedByVolume = volumes.some((volume) => summaryOf(volume).failure !== undefined);
+  const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
+  if (isReportedByVolume || !hasOwnData) return shrunk;
+  if (failure)
+    return [
+      {
+        what: `its backup failed at ${failure.at}: ${failure.reason}`,
+        todo: `remove the cause, then: ${create}`,
+      },
+      ...shrunk,
+    ];
+  const period = periods.find((one) => plan.schedule.has(one));
+  if (period === undefined || !isOverdue(period, last?.at, startOf(records, plan), Date.now())) return shrunk;
+  const what = `its ${period} backup is overdue: ${describeLast(last?.at, Date.now())}`;
+  return [
+    { what, todo: `check its host, and "docker openebs operation ls". To see why it fails: ${create}` },
+    ...shrunk,
+  ];
+}
+
+/** The schedule of a protected project begins with the first repository. */
+function startOf({ cache }: PlanRecords, { since }: BackupPlan): string {
+  const [first = ''] = repositoryRecord
+    .decodeAll(cache.list(backupKeys.repositories))
+    .map(({ createdAt }) => createdAt)
+    .toSorted();
+  return first > since ? first : since;
+}
+
+function rehearsalProblems({ name }: ProjectRecord, plan: BackupPlan, summary: ProjectBackupSummary): Gap[] {
+  const { last, rehearsal, rehearsalFailure: failure } = summary;
+  const verify = `docker openebs backup verify --project ${name}`;
+  if (failure)
+    return [
+      {
+        what: `its rehearsal failed at ${failure.at}: ${failure.reason}`,
+        todo: `remove the cause, then: ${verify}`,
+      },
+    ];
+  const { verification: period, verificationSince } = plan;
+  if (
+    period === null ||
+    last === undefined ||
+    !isOverdue(period, rehearsal?.at, verificationSince, Date.now())
+  )
+    return [];
+  return [
+    {
+      what: `its ${period} rehearsal is overdue: ${describeLast(rehearsal?.at, Date.now())}`,
+      todo: `to see why it fails: ${verify}`,
+    },
+  ];
+}

@@ -1,0 +1,64 @@
+/** When and where a whole project is backed up and rehearsed. It needs only the records. */
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { formatSchedule, parseSchedule, type Period, periods } from '../../../lib/time-schedule.js';
+import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
+import type { ProjectSummary } from '../../projects/hosts/records.js';
+import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
+import { type CachedRecords, knownDefault, knownRepositoryNames } from '../records.js';
+
+export type PlanRecords = CachedRecords & Pick<KnownVolumes, 'readableVolume'>;
+export type PlannedProject = Pick<ProjectSummary, 'places' | 'protection'>;
+
+/** For a protected project, unless the user or the cluster's default says something else. */
+const DEFAULT_SCHEDULE = 'daily:7,weekly:4';
+
+/**
+ * A protected project has its own plan, as soon as there is a repository. Any other one has that of its
+ * volumes: their schedule is a promise for the whole application.
+ */
+export function projectPlanOf(records: PlanRecords, { places, protection }: PlannedProject): BackupPlan {
+  const defaults = knownDefault(records);
+  if (protection === undefined) {
+    return unionOf(volumeRecordsOf(records, places).map((volume) => backupPlanOf(volume, defaults)));
+  }
+  const { options, since } = protection;
+  const text = [options['backup'], defaults?.backupSchedule].find(Boolean) ?? DEFAULT_SCHEDULE;
+  const hasRepository = knownRepositoryNames(records).length > 0;
+  const verification = options['backup-verify'] ?? '';
+  return {
+    schedule: (hasRepository ? parseSchedule(text) : null) ?? new Map<Period, number>(),
+    repository: [options['backup-repo'], defaults?.backupRepository].find(Boolean) ?? '',
+    verification: periods.find((period) => period === verification) ?? null,
+    since,
+    verificationSince: since,
+  };
+}
+
+export function volumeRecordsOf(records: PlanRecords, places: PlannedProject['places']): VolumeRecord[] {
+  return places
+    .filter(({ kind }) => kind === 'volume')
+    .flatMap(({ source }) => records.readableVolume(source) ?? []);
+}
+
+/** Keeps the largest number of each period. */
+function unionOf(all: readonly BackupPlan[]): BackupPlan {
+  const plans = all.filter(({ schedule }) => schedule.size > 0);
+  const counts = plans.flatMap(({ schedule }) => [...schedule]).toSorted(([, one], [, other]) => one - other);
+  const since =
+    plans
+      .map((plan) => plan.since)
+      .toSorted()
+      .at(-1) ?? '';
+  return {
+    schedule: new Map(counts),
+    repository: plans[0]?.repository ?? '',
+    verification: null,
+    since,
+    verificationSince: since,
+  };
+}
+
+/** Returns the value of the option `backup` that gives a volume this plan. */
+export function scheduleTextOf({ schedule }: BackupPlan): string {
+  return formatSchedule(schedule) || 'none';
+}

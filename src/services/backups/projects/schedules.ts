@@ -1,0 +1,123 @@
+/**
+ * Begins the scheduled backups of the protected projects of this host. It also gives their volumes the
+ * schedule of the project, so that each volume keeps its own series, and is reported as any other.
+ */
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { duePeriods, periods } from '../../../lib/time-schedule.js';
+import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
+import type { ProjectRecord } from '../../projects/hosts/records.js';
+import { withChangedPlan } from '../backup-health.js';
+import type { MakingDeps } from '../making/deps.js';
+import type { BackupSchedules } from '../making/schedules.js';
+import { knownRepositoryNames } from '../records.js';
+import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
+import { projectPlanOf, scheduleTextOf } from './plan.js';
+import { changeSummary, knownSummary } from './summaries.js';
+
+export class ProjectBackupSchedules implements Schedule {
+  readonly what = 'make the scheduled backup of a project';
+  readonly slotMs = 30 * 60_000;
+  readonly #deps: MakingDeps;
+  readonly #ofVolumes: Pick<BackupSchedules, 'beginForProject'>;
+
+  constructor(deps: MakingDeps, ofVolumes: Pick<BackupSchedules, 'beginForProject'>) {
+    this.#deps = deps;
+    this.#ofVolumes = ofVolumes;
+  }
+
+  subjects(): string[] {
+    return this.#protected().map(({ name }) => name);
+  }
+
+  dueRun(name: string): DueRun | null {
+    const project = this.#protected().find((one) => one.name === name);
+    if (project === undefined) return null;
+    const changes = this.#changesOf(project);
+    if (changes.length === 0 && !this.#isDue(project)) return null;
+    const plan = projectPlanOf(this.#deps.records, project);
+    const volumes = project.places.filter(({ kind }) => kind === 'volume').map(({ source }) => source);
+    return {
+      period: plan.schedule.has('hourly') ? 'hourly' : 'daily',
+      settings: JSON.stringify([
+        project.protection?.since,
+        scheduleTextOf(plan),
+        this.#repositoryIdOf(project),
+        volumes,
+      ]),
+      run: (ctx) => this.#run(ctx, project),
+    };
+  }
+
+  #protected(): ProjectRecord[] {
+    const { node, projectReports, records } = this.#deps;
+    if (knownRepositoryNames(records).length === 0) return [];
+    return projectReports.owners().filter((one) => one.node === node && one.protection !== undefined);
+  }
+
+  #repositoryIdOf(project: ProjectRecord): string | undefined {
+    const { records, repositories } = this.#deps;
+    const { repository } = projectPlanOf(records, project);
+    return repositories.known().find(({ name }) => repository === '' || name === repository)?.id;
+  }
+
+  #isDue(project: ProjectRecord): boolean {
+    const { schedule } = projectPlanOf(this.#deps.records, project);
+    const { scheduled } = knownSummary(this.#deps.summaries, project);
+    const earlier =
+      scheduled && scheduled.repositoryId === this.#repositoryIdOf(project)
+        ? [{ createdAt: scheduled.at, periods }]
+        : [];
+    return duePeriods(schedule, earlier, new Date()).length > 0;
+  }
+
+  /** A volume follows its project until the user gives it a schedule of its own. */
+  #changesOf(project: ProjectRecord): (readonly [VolumeRecord, Partial<BackupFields>])[] {
+    const { records } = this.#deps;
+    const plan = projectPlanOf(records, project);
+    return project.places.flatMap(({ isLeftOut, kind, source }) => {
+      const volume = kind === 'volume' ? records.readableVolume(source) : null;
+      if (volume === null) return [];
+      const now = backupFields.of(volume);
+      const backupSchedule = isLeftOut ? 'none' : scheduleTextOf(plan);
+      const backupRepository = project.protection?.options['backup-repo'] ?? now.backupRepository;
+      const follows = isLeftOut || ['', now.scheduleOfProject].includes(now.backupSchedule);
+      const isCurrent = now.backupSchedule === backupSchedule && now.backupRepository === backupRepository;
+      return follows && !isCurrent
+        ? [[volume, { backupSchedule, backupRepository, scheduleOfProject: backupSchedule }] as const]
+        : [];
+    });
+  }
+
+  async #run(ctx: Ctx, project: ProjectRecord): Promise<Outcome> {
+    const deps = this.#deps;
+    try {
+      for (const [volume, changes] of this.#changesOf(project))
+        await deps.records.change(ctx, volume, (now) =>
+          withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
+        );
+      if (!this.#isDue(project)) return 'done';
+      // The schedule begins with `project protect`, which may still be converting the places.
+      const running = await deps.operations.running(ctx);
+      if (running.some(({ node, subject }) => node === deps.node && subject === project.name))
+        return 'postponed';
+      const { id } = await this.#ofVolumes.beginForProject(
+        ctx,
+        project.name,
+        projectPlanOf(deps.records, project).repository,
+      );
+      // The next check finds out whether that operation was for an earlier period.
+      return (await deps.operations.awaitEnd(ctx, id)).state === 'succeeded' ? 'postponed' : 'failed';
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      const reason = AppError.from(cause).message;
+      await changeSummary(ctx, deps, project, (now) => ({
+        ...now,
+        failure: { at: new Date().toISOString(), reason },
+      }));
+      await deps.reports.backupFailed(ctx, { subject: project.name, volumes: [], reason });
+      return 'failed';
+    }
+  }
+}

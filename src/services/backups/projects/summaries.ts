@@ -1,0 +1,68 @@
+/**
+ * The results of the last runs for the projects of each host. As for volumes, they serve only for display and
+ * warnings: the repository is the source of truth.
+ */
+import { z } from 'zod';
+import { codec } from '../../../cluster/state/codec.js';
+import type { Ctx } from '../../../context.js';
+import { type HostListDeps, HostLists } from '../../projects/hosts/host-lists.js';
+import { backupKeys } from '../records.js';
+import { failedRun, knownBackup } from '../volume-fields.js';
+
+const summaryShape = z.object({
+  name: z.string(),
+  /** Of the project. It stays the same on another host. */
+  id: z.string(),
+  /** The backup of its files in the last run that has succeeded. */
+  last: knownBackup.optional(),
+  /** Missing once a backup has succeeded again. */
+  failure: failedRun.optional(),
+  /** When (RFC 3339) the repository last had all backups that the schedule requires. */
+  scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
+  /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
+  drops: z.array(z.object({ name: z.string(), text: z.string(), sequence: z.int() })).optional(),
+  /** The name of a directory's backups -> the sequence number up to which the user has released its drops. */
+  releasedDrops: z.record(z.string(), z.int()).optional(),
+  /** The last rehearsal that has succeeded. */
+  rehearsal: z.object({ at: z.string(), seconds: z.number() }).optional(),
+  rehearsalFailure: failedRun.optional(),
+});
+export type ProjectBackupSummary = z.infer<typeof summaryShape>;
+
+export const projectBackupsRecord = codec('project backups', {
+  node: z.string(),
+  projects: z.array(summaryShape),
+});
+
+export type ProjectSummaries = HostLists<ProjectBackupSummary>;
+
+export function createProjectSummaries(deps: HostListDeps): ProjectSummaries {
+  return new HostLists(deps, backupKeys.projectBackups, projectBackupsRecord);
+}
+
+/** Names one project. */
+export interface ProjectKey {
+  readonly name: string;
+  readonly id: string;
+}
+
+/** Returns what is known from memory. After a move, that is the summary of the former host at first. */
+export function knownSummary(
+  summaries: Pick<ProjectSummaries, 'known'>,
+  { id, name, node }: ProjectKey & { readonly node: string },
+): ProjectBackupSummary {
+  const own = summaries.known().filter((one) => one.id === id);
+  return own.find((one) => one.node === node) ?? own[0] ?? { id, name };
+}
+
+/** Changes the summary of a project of this host. */
+export async function changeSummary(
+  ctx: Ctx,
+  { node, summaries }: { readonly node: string; readonly summaries: ProjectSummaries },
+  { id, name }: ProjectKey,
+  change: (now: ProjectBackupSummary) => ProjectBackupSummary,
+): Promise<void> {
+  await summaries.change(ctx, name, (now) =>
+    summaryShape.parse(change(now?.id === id ? now : knownSummary(summaries, { id, name, node }))),
+  );
+}

@@ -1,0 +1,65 @@
+/** How a restored directory gets to its place, in real directories. */
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { beforeEach, expect, it, onTestFinished } from 'vitest';
+import {
+  type PlannedDirectory,
+  restoreDirectory,
+} from '../../../../../src/services/backups/cli/restore/project-directories.js';
+import { stub } from '../../../../support/stub.js';
+
+let top: string;
+let shop: string;
+
+beforeEach(() => {
+  top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restored-')));
+  onTestFinished(() => {
+    fs.rmSync(top, { recursive: true });
+  });
+  shop = join(top, 'shop');
+  write('shop/data/file', 'present');
+});
+
+function write(file: string, text: string): void {
+  fs.mkdirSync(join(top, file, '..'), { recursive: true });
+  fs.writeFileSync(join(top, file), text);
+}
+
+const read = (file: string) => fs.readFileSync(join(top, file), 'utf8');
+
+function restore(spared: string[], meanwhile: (directory: string) => void = () => undefined) {
+  const planned = stub<PlannedDirectory>({
+    backup: stub<PlannedDirectory['backup']>({ id: 'a'.repeat(64), name: 'shop_data' }),
+    place: stub<PlannedDirectory['place']>({ kind: 'directory', source: join(shop, 'data') }),
+    spared,
+  });
+  return restoreDirectory(planned, join(shop, 'data'), (_backup, directory) => {
+    meanwhile(directory);
+    fs.writeFileSync(join(directory, 'file'), 'saved');
+    return Promise.resolve();
+  });
+}
+
+it('keeps the former files, and leaves the places in it that the backup does not have', async () => {
+  write('shop/data/cache/file', 'cached');
+  const [, kept = ''] = /kept in (.*)/.exec(await restore(['cache', 'missing'])) ?? [];
+  expect([read('shop/data/file'), read('shop/data/cache/file')]).toEqual(['saved', 'cached']);
+  expect(fs.readFileSync(join(kept, 'file'), 'utf8')).toBe('present');
+});
+
+it('changes nothing if the download fails', async () => {
+  await expect(restore([], () => JSON.parse('{') as undefined)).rejects.toThrow();
+  expect(read('shop/data/file')).toBe('present');
+});
+
+it('cannot be led elsewhere by a user who may change the directory of the project', async () => {
+  fs.chmodSync(shop, 0o777);
+  write('victim/data/file', 'victim');
+  await restore([], (directory) => {
+    expect(directory.startsWith(`${shop}/`)).toBe(false);
+    fs.renameSync(shop, join(top, 'moved'));
+    fs.symlinkSync(join(top, 'victim'), shop);
+  });
+  expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
+});

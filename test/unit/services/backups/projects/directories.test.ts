@@ -1,0 +1,181 @@
+/** The directories of a project in its backups. Host one has the project `shop`, with the volume `db`. */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
+import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
+import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
+import { recordRepository } from '../../../../fakes/services/backups/restic.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { eventually } from '../../../../support/eventually.js';
+
+const LIBRARY = '/srv/shop/library';
+const PHOTOS = 'x'.repeat(20 * 2 ** 20);
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['Date'] });
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+async function start(
+  options: Record<string, string>,
+  labels: Record<string, string> = {},
+): Promise<BackupCluster> {
+  const cluster = await BackupCluster.start();
+  await cluster.create('one', 'db', 'rows', options);
+  cluster.labels.set('app', { [PROJECT_LABEL]: 'shop', ...labels });
+  cluster.files.set('/srv/shop/compose.yml', 'services: { app: {} }');
+  cluster.binds.push(LIBRARY, '/var/run/docker.sock', '/etc/localtime:ro');
+  cluster.restic.directories.set(LIBRARY, { '/content': 'photos' });
+  await cluster.run('one', 'app', 'db');
+  return cluster;
+}
+
+async function protect(cluster: BackupCluster, changes: Partial<Protection> = {}): Promise<void> {
+  const { reports, tracker } = cluster.trackings.get('one')!;
+  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
+  const protection = {
+    since: new Date().toISOString(),
+    options: {},
+    kept: [],
+    excluded: [],
+    conversions: [],
+    ...changes,
+  };
+  await tracker.change(ctx, 'shop', (now) => ({ ...now, protection }));
+  await eventually(() => {
+    expect(reports.owners()[0]?.protection).toEqual(protection);
+  });
+}
+
+async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void> {
+  for (const day of days) {
+    vi.setSystemTime(`${day}T01:00:00Z`);
+    const { projectSchedules, schedules } = cluster.making('one');
+    for (const schedule of [projectSchedules, schedules]) await cluster.checkSchedule('one', schedule);
+  }
+}
+
+const daysOf = (cluster: BackupCluster, type: string) =>
+  cluster.restic.stored
+    .filter(({ backup }) => backup.type === type)
+    .map(({ backup }) => backup.time.slice(8, 10));
+
+async function expectReported(cluster: BackupCluster, ...texts: string[]): Promise<void> {
+  await eventually(() => {
+    const { gaps = [], problems = [] } = cluster.trackings.get('two')!.reports.all()[0] ?? {};
+    expect([...problems, ...gaps].map(({ what }) => what)).toEqual(
+      texts.map((text) => expect.stringContaining(text) as string),
+    );
+  });
+}
+
+it('backs up the directories with the schedule of a volume, and lets them expire with it', async () => {
+  const cluster = await start({ backup: 'daily:2' });
+  await checkOn(cluster, '2026-03-01', '2026-03-01', '2026-03-02', '2026-03-03');
+  for (const type of ['volume', 'directory', 'project'])
+    expect(daysOf(cluster, type), type).toEqual(['02', '03']);
+  expect(cluster.contents()).toContainEqual(expect.stringMatching(/^shop_library-\w{6}: photos$/));
+  await expectReported(cluster);
+});
+
+it('keeps the last backup before a disk went missing, until the user releases it', async () => {
+  const cluster = await start({ backup: 'daily:1' });
+  cluster.restic.directories.set(LIBRARY, { '/content': PHOTOS });
+  await checkOn(cluster, '2026-03-01');
+  cluster.restic.directories.set(LIBRARY, {});
+  await checkOn(cluster, '2026-03-02', '2026-03-03', '2026-03-04');
+  expect(daysOf(cluster, 'directory')).toContain('01');
+  await expectReported(cluster, 'has shrunk from 20');
+  expect(cluster.alarms).toEqual([expect.stringContaining('has shrunk')]);
+  await cluster.making('one').service.releaseDirectories(ctx, 'shop', false);
+  await expectReported(cluster);
+  await checkOn(cluster, '2026-03-05');
+  expect(daysOf(cluster, 'directory')).toEqual(['05']);
+});
+
+it('reports a database that it reads while it runs, on each host and in a notification', async () => {
+  const cluster = await start({ backup: 'daily:2' });
+  cluster.scans.set(LIBRARY, { database: 'PG_VERSION' });
+  await checkOn(cluster, '2026-03-01');
+  await expectReported(cluster, `backups read the database in ${LIBRARY} while it runs`);
+  expect(cluster.alarms).toEqual([expect.stringContaining('Project shop: backups read the database')]);
+});
+
+it('reports no gap to a user who has asked for no protection', async () => {
+  const cluster = await start({});
+  cluster.scans.set(LIBRARY, { database: 'PG_VERSION' });
+  const { notes } = await cluster.backUp('shop', { type: 'project' });
+  expect(notes).toEqual([expect.stringContaining('gap: backups read the database')]);
+  await expectReported(cluster);
+  expect(cluster.alarms).toEqual([]);
+});
+
+it('stops the database of a protected project only while it reads that, also if the upload fails', async () => {
+  const cluster = await start({});
+  cluster.scans.set(LIBRARY, { database: 'PG_VERSION' });
+  await protect(cluster);
+  const app = () => cluster.engines.one.containers.get('app')?.isRunning;
+  const runsDuringUploads: unknown[] = [];
+  cluster.restic.before = (method) => {
+    if (method !== 'backup') return;
+    runsDuringUploads.push(app());
+    if (runsDuringUploads.length === 5) throw new RepositoryError('full', 'the repository is full');
+  };
+  await cluster.backUp('shop', { type: 'project' });
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow(
+    `not ${LIBRARY}: the repository is full`,
+  );
+  expect([...runsDuringUploads, app()]).toEqual([true, false, true, true, false, true, true]);
+});
+
+it('gives the volumes of a protected project its schedule, and leaves out what the user has excluded', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:1' }, excluded: [LIBRARY] });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect(cluster.contents()).toEqual(['db: rows', 'shop: project']);
+  await protect(cluster, { options: { backup: 'daily:2' } });
+  await checkOn(cluster, '2026-03-03');
+  expect([daysOf(cluster, 'volume'), daysOf(cluster, 'directory')]).toEqual([['02', '03'], ['03']]);
+});
+
+it('backs up and reports a protected project whose only volume is left out', async () => {
+  const cluster = await start({});
+  vi.setSystemTime('2026-03-01T00:30:00Z');
+  await protect(cluster, { options: { backup: 'daily:1' }, excluded: ['db'] });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect(['volume', 'directory', 'project'].map((type) => daysOf(cluster, type))).toEqual([
+    [],
+    ['02'],
+    ['02'],
+  ]);
+  await expectReported(cluster);
+  vi.setSystemTime('2026-03-04T01:00:00Z');
+  await expectReported(cluster, 'its daily backup is overdue');
+});
+
+it('lets the label of a service leave a directory out, but not that of its image', async () => {
+  const cluster = await start({}, { 'openebs.exclude': '/bound0/' });
+  await cluster.backUp('shop', { type: 'project' });
+  expect(daysOf(cluster, 'directory')).toEqual([]);
+  cluster.imageLabels['openebs.exclude'] = '/bound0/';
+  await cluster.backUp('shop', { type: 'project' });
+  expect(daysOf(cluster, 'directory')).toHaveLength(1);
+});
+
+it('still has the files and the directories after the containers and the files are gone', async () => {
+  const cluster = await start({});
+  await cluster.backUp('shop', { type: 'project' });
+  await eventually(() => {
+    expect(cluster.trackings.get('one')!.reports.owners()).toHaveLength(1);
+  });
+  cluster.engines.one.containers.clear();
+  cluster.files.clear();
+  cluster.restic.stored = [];
+  const { notes } = await cluster.backUp('shop', { type: 'project' });
+  expect(notes).toEqual([expect.stringContaining('/srv/shop/compose.yml no longer exists')]);
+  expect(cluster.restic.stored.map(({ backup }) => backup.type)).toEqual(['volume', 'directory', 'project']);
+  expect(cluster.restic.stored[2]?.files).toHaveProperty(['/files/srv/shop/compose.yml']);
+});
