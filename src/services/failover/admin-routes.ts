@@ -1,5 +1,6 @@
-/** The route that shows the projects and containers that have asked for failover. */
-import { get } from '../../admin/route.js';
+/** The routes for the projects and containers that have asked for failover. */
+import { z } from 'zod';
+import { get, post } from '../../admin/route.js';
 import type { FailoverView } from './view.js';
 
 declare module '../../admin/contract.js' {
@@ -15,6 +16,15 @@ export interface FailoversMessage {
   readonly failovers: readonly FailoverView[];
 }
 
-export function failoverRoutes(list: () => FailoversMessage) {
-  return [get('/v1/failovers', { isReadOnly: true, handle: list })];
+export function failoverRoutes(list: () => FailoversMessage, acceptFormer: (name: string) => Promise<void>) {
+  return [
+    get('/v1/failovers', { isReadOnly: true, handle: list }),
+    post('/v1/failovers/former-version', {
+      input: z.strictObject({ name: z.string() }),
+      async handle({ name }) {
+        await acceptFormer(name);
+        return {};
+      },
+    }),
+  ];
 }

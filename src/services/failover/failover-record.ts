@@ -26,6 +26,13 @@ export const failoverRecord = codec('failover', {
    * fail over.
    */
   version: bundleVersion.nullable(),
+  /**
+   * The last complete bundle, from an update until a standby has the new one. It may not understand the data
+   * any more, so only a user's command starts it.
+   */
+  former: z.looseObject({ standby: z.string(), version: bundleVersion, running: texts }).optional(),
+  /** The files of Compose of which the standby has another version. A failover leaves those as they are. */
+  differentFiles: texts.optional(),
   /** Why it cannot fail over now, with the remedies. */
   problems: texts,
   /** The names of the containers that should run. A shutdown of the host does not change them. */
@@ -38,6 +45,8 @@ export const failoverRecord = codec('failover', {
   number: z.int().nonnegative(),
   /** The hosts that run a different project with the same name. Those projects cannot fail over. */
   namesakes: texts,
+  /** Those of them whose project names the same volumes, and so is a stray copy. */
+  strays: texts.optional(),
   /**
    * Set from the decision until the containers run on `node`. In that time, only the takeover writes the
    * record.

@@ -15,6 +15,7 @@ import { Protection } from './protection/protection.js';
 import { FailoverRecords } from './records.js';
 import { pauseSetting } from './settings.js';
 import { BootHold } from './takeover/boot-hold.js';
+import { acceptFormerVersion } from './takeover/former-version.js';
 import type { TakeoverDeps } from './takeover/deps.js';
 import { Takeovers } from './takeover/takeovers.js';
 import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
@@ -54,6 +55,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       heartbeatMs: config.heartbeatMs,
       engine,
       files: sending.files,
+      definitions: sending.definitions,
       hosts: sending.hosts,
       syncOnHost: sending.syncOnHost,
       denyVolumeOnce: sending.denyVolumeOnce,
@@ -81,7 +83,10 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
     });
     return {
       api: protection,
-      routes: failoverRoutes(() => ({ host: core.records.nodeName(node), failovers: protection.views() })),
+      routes: failoverRoutes(
+        () => ({ host: core.records.nodeName(node), failovers: protection.views() }),
+        (name) => acceptFormerVersion(ctx, deps, name),
+      ),
       problems: () => takeovers.problems(),
       onDockerEvent(item) {
         protection.onEvent(item);

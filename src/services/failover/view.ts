@@ -13,13 +13,16 @@ export interface FailoverView {
    * - `protected`: its standby has all that it needs.
    * - `preparing`: its host is choosing a standby, or sending images.
    * - `unprotected`: it cannot fail over now.
+   * - `down`: its host was lost during an update. The standby has only the version from before.
    * - `stopped`: none of its containers should run.
    * - `starting`, `failed`: `host` has taken it over, and it does not run there yet.
    */
-  readonly state: 'protected' | 'preparing' | 'unprotected' | 'stopped' | 'starting' | 'failed';
+  readonly state: 'protected' | 'preparing' | 'unprotected' | 'down' | 'stopped' | 'starting' | 'failed';
   readonly standby: string | null;
   /** Why it is unprotected or does not start, with the remedies. */
   readonly problems: readonly string[];
+  /** The files of Compose of which its standby has another version. */
+  readonly differentFiles?: readonly string[];
   readonly failovers: number;
 }
 
@@ -29,23 +32,29 @@ type Deps = Pick<FailoverDeps, 'failovers' | 'liveness' | 'records'>;
 export function listFailovers(deps: Deps): FailoverView[] {
   const nameOf = deps.records.nodeNames();
   // Hides the record of a removed host that had no standby, because nothing will ever update it.
-  const isCurrent = ({ node, running, version }: FailoverRecord) =>
-    deps.records.isOfCluster(node) || (version !== null && running.length > 0);
+  const isCurrent = ({ former, node, running, version }: FailoverRecord) =>
+    deps.records.isOfCluster(node) || former !== undefined || (version !== null && running.length > 0);
   const all = deps.failovers
     .all()
     .filter(isCurrent)
     .toSorted((one, other) => one.name.localeCompare(other.name));
   return all.flatMap((record) => {
     const container = containerNameOf(record.name);
+    const standby = record.standby ?? (isDown(deps, record) ? record.former?.standby : null) ?? null;
     const view: FailoverView = {
       name: container ?? record.name,
       kind: container === null ? 'project' : 'container',
       host: nameOf(record.node),
-      standby: record.standby === null ? null : nameOf(record.standby),
+      standby: standby === null ? null : nameOf(standby),
       failovers: record.number,
       ...stateOf(deps, record),
     };
-    const problems = [`host ${view.host} runs one with the same name: rename one of them`];
+    const removal =
+      container === null ? `docker compose -p ${record.name} down` : `docker rm -f ${container}`;
+    const problemOf = (node: string) =>
+      record.strays?.includes(node)
+        ? `it is a stray copy of the one on host ${view.host}: remove it with "${removal}"`
+        : `host ${view.host} runs one with the same name: rename one of them`;
     const namesakes = record.namesakes
       .filter((node) => deps.records.isOfCluster(node))
       .map((node): FailoverView => ({
@@ -53,11 +62,19 @@ export function listFailovers(deps: Deps): FailoverView[] {
         host: nameOf(node),
         standby: null,
         state: 'unprotected',
-        problems,
+        problems: [problemOf(node)],
         failovers: 0,
       }));
-    return [view, ...namesakes];
+    const { differentFiles } = record;
+    return [{ ...view, ...(differentFiles && { differentFiles }) }, ...namesakes];
   });
+}
+
+/** True if the host of a project was lost before a standby had its update. */
+export function isDown({ liveness }: Pick<Deps, 'liveness'>, record: FailoverRecord): boolean {
+  const { former, node, running, takeover, version } = record;
+  if (former === undefined || takeover || version !== null) return false;
+  return running.length + former.running.length > 0 && isUnavailable(liveness, node);
 }
 
 function stateOf(
@@ -66,6 +83,7 @@ function stateOf(
 ): Pick<FailoverView, 'state' | 'problems'> {
   const { takeover, node, problems, running, standby, version } = record;
   if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
+  if (isDown({ liveness }, record)) return { state: 'down', problems: [] };
   if (running.length === 0) return { state: 'stopped', problems: [] };
   if (problems.length > 0) return { state: 'unprotected', problems };
   const isReady = standby !== null && version !== null;

@@ -11,7 +11,7 @@ import type { FailoverView } from '../../../src/services/failover/view.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
-import { arm, killAt, startCrashHost } from '../../support/crash.js';
+import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, endOfLog, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
@@ -88,6 +88,10 @@ const until = (what: string, check: () => Promise<unknown>) =>
 const untilView = (name: string, expected: object) =>
   until(`${name} is as expected`, async () => {
     expect(await viewsOf(name)).toMatchObject([expected]);
+  });
+const untilReported = (problem: RegExp) =>
+  until('status reports the problem', async () => {
+    expect((await openebs(three, 'status')).stdout.replaceAll(/\s+/g, ' ')).toMatch(problem);
   });
 const untilStandby = (name: string, standby: string) => untilView(name, { state: 'protected', standby });
 const untilNone = (name: string, ...problems: RegExp[]) =>
@@ -410,10 +414,32 @@ END
     expect(await inProject(one, 'docker compose up -d')).not.toMatch(CREATED);
   });
 
-  test('nothing stays on any host after `compose down`', async () => {
+  test('status reports a file of which the standby has its own version', async () => {
     await two.powerOn();
+    await installCompose(two, COMPOSE);
     await untilStandby('site', 'two');
-    await inProject(one, 'docker compose down');
+    await inProject(two, 'echo MINE=1 >> db.env');
+    await inProject(one, 'docker kill -s CONT site-web-1');
+    await untilReported(/its standby two has another version of \S+db\.env/);
+    await inProject(two, 'rm db.env');
+  });
+
+  test('a project whose host is lost during an update is reported, and a command starts its former version', async () => {
+    arm(one, { action: 'wait', point: 'after standby has received a bundle' });
+    await inProject(one, 'echo MORE=updated >> db.env; docker compose up -d');
+    await waitFor('the update is on its way', () => Promise.resolve(hasFired(one)));
+    await one.powerOff();
+    disarm(one);
+    await untilReported(/is down: host one was lost during its update/);
+    await openebsOk(three, 'project failover site --yes');
+    await untilView('site', { host: 'two', standby: 'three', failovers: 3 });
+    expect(await inside(two, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
+  });
+
+  test('nothing stays on any host after `compose down`', async () => {
+    await one.powerOn();
+    await untilStandby('site', 'one');
+    await inProject(two, 'docker compose down');
     await until('nothing is left', async () => {
       expect(await recordsOf(three, '/openebs/failovers/')).toEqual([]);
       for (const host of hosts) {

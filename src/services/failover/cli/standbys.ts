@@ -43,6 +43,7 @@ export function standbyOf({ state, standby, problems: [problem] }: FailoverView)
     protected: standby ?? '',
     preparing: 'in preparation',
     unprotected: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
+    down: `${standby ?? ''}, but only with the version from before its update`,
     stopped: 'none: it is stopped',
     starting: `none: it is failing over${cause}`,
     failed: `none: it does not start after its failover${cause}`,

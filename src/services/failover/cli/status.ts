@@ -7,6 +7,7 @@ import {
   type StatusSources,
   wrong,
 } from '../../../cli/status/finding.js';
+import { few } from '../../../lib/text.js';
 import type { FailoverView } from '../view.js';
 
 export async function readStatus({ admin }: StatusSources): Promise<StatusPart> {
@@ -16,7 +17,7 @@ export async function readStatus({ admin }: StatusSources): Promise<StatusPart> 
 
 /** Reports nothing about those that are protected or stopped. */
 export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
-  for (const { kind, name, host, state, problems } of failovers) {
+  for (const { differentFiles = [], kind, name, host, standby, state, problems } of failovers) {
     const object = `${kind} ${name}`;
     const cause = problems.map((problem) => `: ${problem}`).join('');
     if (state === 'unprotected')
@@ -25,6 +26,19 @@ export function* failoverFindings(failovers: readonly FailoverView[]): Generator
         `cannot fail over from host ${host}: ${problems.join('; ')}`,
         'fix the cause that is named above, or remove the label openebs.failover',
         'it stops if that host is lost. The plugin checks again every 15 s',
+      );
+    if (state === 'down')
+      yield wrong(
+        object,
+        `is down: host ${host} was lost during its update, before host ${standby ?? ''} had the new version`,
+        `bring host ${host} back, or start the version from before the update: docker openebs project failover ${name}`,
+      );
+    if (state === 'protected' && differentFiles.length > 0)
+      yield wrong(
+        object,
+        `its standby ${standby ?? ''} has another version of ${few(differentFiles)}`,
+        `on host ${standby ?? ''}, remove that version, or make both equal`,
+        'a failover leaves it there, and the next "docker compose up" would use it',
       );
     if (state === 'failed')
       yield wrong(

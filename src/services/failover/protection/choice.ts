@@ -45,6 +45,11 @@ interface Refusal {
   readonly isInconclusive: boolean;
 }
 
+/** A host has become the standby. */
+interface Acceptance extends Delivered {
+  readonly differentFiles: readonly string[];
+}
+
 /** A host that the scheduler has judged. */
 interface Candidate {
   readonly host: string;
@@ -80,7 +85,13 @@ export async function chooseStandby(
   for (const candidate of await rankCandidates(ctx, deps, search)) {
     const result = await tryHost(ctx, deps, search, candidate);
     if ('version' in result) {
-      const assignment = { standby: candidate.host, version: result.version, problems: quorumProblems(deps) };
+      const { differentFiles, version } = result;
+      const assignment = {
+        standby: candidate.host,
+        version,
+        problems: quorumProblems(deps),
+        ...(differentFiles.length > 0 && { differentFiles: differentFiles.slice(0, MAX_PROBLEMS) }),
+      };
       return { assignment, delivered: result };
     }
     problems.push(...result.reasons);
@@ -127,7 +138,7 @@ async function tryHost(
   deps: ProtectionDeps,
   search: StandbySearch,
   candidate: Candidate,
-): Promise<Delivered | Refusal> {
+): Promise<Acceptance | Refusal> {
   const { host: node } = candidate;
   const host = `host ${deps.records.nodeName(node)}`;
   const unavailable = { reasons: [`${host} is unavailable`], isInconclusive: true };
@@ -159,13 +170,13 @@ async function checkAndDeliver(
   deps: ProtectionDeps,
   search: StandbySearch,
   node: string,
-): Promise<Delivered | Refusal> {
+): Promise<Acceptance | Refusal> {
   const { assessment, failedCopies, last } = search;
   const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
   const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
   const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
   if (reasons.length > 0) return { reasons, isInconclusive: verdict.isInconclusive };
-  return deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
+  const delivered = await deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict'))
       failedCopies.set(node, {
         reason: AppError.from(reason).message,
@@ -173,6 +184,7 @@ async function checkAndDeliver(
       });
     throw reason;
   });
+  return { ...delivered, differentFiles: verdict.differentFiles };
 }
 
 /** A failover needs a transaction, and so a majority of etcd without this host. */

@@ -181,6 +181,17 @@ async function isContentUsable(
   return !isInUse && isReplaceable(archive, (await deps.bundles.formerFiles(name))[path], names);
 }
 
+/**
+ * Returns the files of Compose of which this host has its own version. They are no obstacle, because the
+ * failover does not read them. But the next `compose up` does.
+ */
+export async function differentFilesOf(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const different: string[] = [];
+  for (const file of needs.composeFiles)
+    if ((await pathObstacles(ctx, deps, needs.name, file)).length > 0) different.push(file.path);
+  return different;
+}
+
 /** Returns the directories above these paths that this host lacks, parents first. */
 export async function missingParents(
   ctx: Ctx,

@@ -5,14 +5,15 @@
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
-import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
+import { copiedPathsOf } from '../../projects/definition/compose-file.js';
+import { textOf } from '../../projects/manifest.js';
 import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { digestOf, namesIn, textIn } from '../archives.js';
+import { digestOf, namesIn } from '../archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { PathNeed } from './routes.js';
@@ -45,8 +46,6 @@ const HOST_DATA =
 const NVIDIA_DEVICE = '/dev/nvidiactl';
 /** Where Compose puts secrets, unless they have a target. */
 const SECRETS = '/run/secrets';
-/** Limits what a chain of `include` adds. */
-const MAX_COMPOSE_FILES = 50;
 
 /** Reads what the containers mount. */
 export async function readMountedFiles(
@@ -79,7 +78,7 @@ export async function readMountedFiles(
 }
 
 /** @param archive null if the path is too large */
-async function needOf(path: string, kind: PathKind, archive: Buffer | null): Promise<PathNeed> {
+export async function needOf(path: string, kind: PathKind, archive: Buffer | null): Promise<PathNeed> {
   if (archive === null) return { path, kind, digest: null, isLarge: true, names: [] };
   return { path, kind, digest: await digestOf(archive), isLarge: false, names: await namesIn(archive) };
 }
@@ -111,26 +110,13 @@ export async function readComposeFiles(
   observed: Observed,
 ): Promise<ComposeFiles> {
   const { source } = await observeContainers(ctx, deps, observed.name);
+  const { contents, files } = await deps.definitions.readHere(ctx, { source, mounted: [], more: [] });
   const archives = new Map<string, Buffer>();
-  const read = async (path: string) => {
-    if (archives.size >= MAX_COMPOSE_FILES || OF_EACH_HOST.test(path)) return '';
-    const isFile = (await deps.hosts.kindOf(ctx, deps.node, path)) === 'file';
-    const archive = isFile ? await deps.hosts.pack(ctx, path) : null;
+  for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {
+    const archive = await deps.hosts.pack(ctx, path);
     if (archive) archives.set(path, archive);
-    return (archive && (await textIn(archive))) ?? '';
-  };
-  const composeFiles = new Set(source.files);
-  const otherFiles = new Set(source.envFiles);
-  const texts: string[] = [];
-  for (const file of composeFiles) {
-    const text = await read(file);
-    const directory = source.files.includes(file) ? source.directory : posix.dirname(file);
-    const references = referencesOf(text, directory);
-    for (const path of references.composeFiles) composeFiles.add(path);
-    for (const path of [posix.resolve(directory, '.env'), ...references.otherFiles]) otherFiles.add(path);
-    texts.push(text);
   }
-  for (const file of otherFiles) await read(file);
+  const texts = (contents?.composeFiles ?? []).map((file) => textOf(files.find(({ path }) => path === file)));
   return { source, archives, copied: await readCopiedFiles(ctx, deps, observed, texts) };
 }
 

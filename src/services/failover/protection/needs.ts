@@ -23,7 +23,7 @@ import { isOnEveryHost } from '../../projects/sending/preflight.js';
 import { sharedPoolsOf, storingNode } from '../../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
-import { type Archives, type ComposeFiles, readMountedFiles } from './files.js';
+import { type Archives, type ComposeFiles, needOf, readMountedFiles } from './files.js';
 import type { Observed } from './observation.js';
 import type { Needs, NetworkNeed } from './routes.js';
 
@@ -76,6 +76,9 @@ export async function assess(
     ...engineNeedsOf(observed),
     cephPools: sharedPoolsOf(records),
     paths: mounted.needs,
+    composeFiles: await Promise.all(
+      Array.from(compose.archives, ([path, archive]) => needOf(path, 'file', archive)),
+    ),
     copies: [...archives.keys()],
     memoryBytes: await memoryOf(ctx, deps, observed),
   };

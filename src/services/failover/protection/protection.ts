@@ -41,6 +41,7 @@ import {
   localProjectOf,
   withAssignment,
   withLocalProject,
+  type Writer,
 } from './record-changes.js';
 import { Standby } from './standby.js';
 import { failoverKeys } from '../keys.js';
@@ -155,8 +156,16 @@ export class Protection {
     local: LocalProject | null,
     before: FailoverRecord | null,
   ): Promise<FailoverRecord | null> {
-    const { failovers, isSettled, node, records } = this.#deps;
-    const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
+    const { failovers, isSettled, liveness, node, records } = this.#deps;
+    const writer: Writer = {
+      node,
+      isOfCluster: (other) => records.isOfCluster(other),
+      isAvailable: (other) => !isUnavailable(liveness, other),
+      userOf(name) {
+        const volume = records.readableVolume(name);
+        return (volume && records.usedBy(volume)) ?? null;
+      },
+    };
     const change = (record: FailoverRecord | null) =>
       before?.takeover || !isSettled(name) ? record : withLocalProject(record, local, writer);
     const record = await failovers.change(this.#ctx, name, change, {

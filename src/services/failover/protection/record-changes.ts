@@ -14,12 +14,15 @@ export interface LocalProject extends Pick<FailoverRecord, 'name' | 'running' | 
 }
 
 /** The result of the search for a standby. */
-export type StandbyAssignment = Pick<FailoverRecord, 'standby' | 'version' | 'problems'>;
+export type StandbyAssignment = Pick<FailoverRecord, 'standby' | 'version' | 'problems' | 'differentFiles'>;
 
 /** The host that writes. */
 export interface Writer {
   readonly node: string;
   readonly isOfCluster: (node: string) => boolean;
+  readonly isAvailable: (node: string) => boolean;
+  /** Returns the host to which a volume is attached; null if there is none. */
+  readonly userOf: (volume: string) => string | null;
 }
 
 /** Leaves out the secrets. */
@@ -49,8 +52,9 @@ export function withLocalProject(
   if (record === null) return running && newRecord(running, node, 0);
   if (record.takeover) return record;
   if (record.node === node) return local && updated(record, local);
-  if (running && isAbandoned(record, writer)) return newRecord(running, node, record.number);
-  return withNamesake(record, node, running !== null);
+  if (running && (isAbandoned(record, writer) || isOfStrayCopy(record, running, writer)))
+    return newRecord(running, node, record.number);
+  return withNamesake(record, node, running);
 }
 
 /** Returns the record of a project that has no standby yet. */
@@ -68,6 +72,15 @@ function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }
   return running.length === 0 || (version === null && !isOfCluster(node));
 }
 
+/**
+ * True if this host uses the volumes of the project, and the host of the record does not. The record of an
+ * unavailable host changes hands only with an eviction (adoption.ts).
+ */
+function isOfStrayCopy(record: FailoverRecord, local: LocalProject, writer: Writer): boolean {
+  const users = record.volumes.filter((name) => local.volumes.includes(name)).map(writer.userOf);
+  return writer.isAvailable(record.node) && users.includes(writer.node) && !users.includes(record.node);
+}
+
 function updated(record: FailoverRecord, now: LocalProject): FailoverRecord {
   const { containers, isInterrupted, unstarted, volumes } = now;
   const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
@@ -75,10 +88,15 @@ function updated(record: FailoverRecord, now: LocalProject): FailoverRecord {
   // New containers invalidate the bundle: the old ones may be incompatible with the data, or use other
   // volumes. Containers that a takeover created match the bundle.
   const isOutdated = record.observed?.node === record.node && !describes(record, now);
-  const version = isOutdated ? null : record.version;
+  // A user has asked for the former version, but this host has returned before the standby took over.
+  const version = isOutdated || record.version === record.former?.version ? null : record.version;
+  const former =
+    version === null && record.version !== null && record.standby !== null
+      ? { standby: record.standby, version: record.version, running: record.running }
+      : record.former;
   const problems = running.length === 0 ? [] : record.problems;
   const observed = { node: record.node, containers };
-  return unlessEqual(record, { ...record, running, volumes, observed, version, problems });
+  return unlessEqual(record, { ...record, running, volumes, observed, version, former, problems });
 }
 
 /** True if the host has created a container since it has last written the record. */
@@ -90,9 +108,17 @@ function describes({ observed }: FailoverRecord, { containers }: LocalProject): 
   return isDeepStrictEqual(observed?.containers, containers);
 }
 
-function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean): FailoverRecord {
-  const others = record.namesakes.filter((one) => one !== node);
-  return unlessEqual(record, { ...record, namesakes: isNamesake ? [...others, node].toSorted() : others });
+/** @param running null unless this host runs a project with the name */
+function withNamesake(record: FailoverRecord, node: string, running: LocalProject | null): FailoverRecord {
+  const listed = (nodes: readonly string[], isListed: boolean) =>
+    [...nodes.filter((one) => one !== node), ...(isListed ? [node] : [])].toSorted();
+  const isStray = running?.volumes.some((name) => record.volumes.includes(name)) === true;
+  const strays = listed(record.strays ?? [], isStray);
+  return unlessEqual(record, {
+    ...record,
+    namesakes: listed(record.namesakes, running !== null),
+    strays: strays.length > 0 ? strays : undefined,
+  });
 }
 
 /**
@@ -107,9 +133,25 @@ export function withAssignment(
 ): FailoverRecord | null {
   if (record?.node !== node || record.takeover) return record;
   if (!describes(record, local)) return record;
-  return unlessEqual(record, { ...record, ...assignment });
+  const former = assignment.version === null ? record.former : undefined;
+  return unlessEqual(record, { ...record, differentFiles: undefined, ...assignment, former });
+}
+
+/**
+ * Returns the record that lets the standby start the version from before an update. It returns the same
+ * object if there is none.
+ */
+export function withFormerVersion(record: FailoverRecord): FailoverRecord {
+  const { former, takeover, version } = record;
+  if (former === undefined || takeover || version !== null) return record;
+  const running = former.running.length > 0 ? former.running : record.running;
+  return { ...record, standby: former.standby, version: former.version, running, problems: [] };
 }
 
 function unlessEqual(before: FailoverRecord, after: FailoverRecord): FailoverRecord {
-  return isDeepStrictEqual(before, after) ? before : after;
+  const stored = (record: FailoverRecord) =>
+    Object.entries(record).filter(([, value]) => value !== undefined);
+  return isDeepStrictEqual(Object.fromEntries(stored(before)), Object.fromEntries(stored(after)))
+    ? before
+    : after;
 }

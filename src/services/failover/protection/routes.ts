@@ -48,6 +48,8 @@ const needsShape = z.object({
   processors: z.number(),
   cephPools: texts,
   paths: z.array(pathNeed).readonly(),
+  /** The files that only Compose reads. */
+  composeFiles: z.array(pathNeed).readonly().default([]),
   /** The paths of all files in the bundle. */
   copies: texts,
   /** Of all projects that would fail over together with this one. */
@@ -65,6 +67,8 @@ const verdictShape = z.object({
   isInconclusive: z.boolean(),
   /** The parents of the copies that it lacks. */
   missingDirectories: texts,
+  /** The files of Compose of which it has another version. */
+  differentFiles: texts.default([]),
   /** The bundles of the project that it has. */
   versions: texts,
 });

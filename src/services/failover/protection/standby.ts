@@ -14,7 +14,7 @@ import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
-import { missingParents, obstaclesTo } from './eligibility.js';
+import { differentFilesOf, missingParents, obstaclesTo } from './eligibility.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
 import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
@@ -82,7 +82,8 @@ export class Standby {
     for (const pool of isInconclusive ? needs.cephPools : [])
       if (!(await this.#deps.reachesPool(ctx, pool)))
         obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
-    if (obstacles.length > 0) return { obstacles, isInconclusive, missingDirectories: [], versions: [] };
+    if (obstacles.length > 0)
+      return { obstacles, isInconclusive, missingDirectories: [], differentFiles: [], versions: [] };
     if (!this.#expected.has(name)) this.#tidying?.add('');
     this.#expected.set(name, {
       tags: images.map(({ tag }) => tag),
@@ -96,6 +97,7 @@ export class Standby {
       isInconclusive: false,
       versions,
       missingDirectories: await missingParents(ctx, this.#deps, copies),
+      differentFiles: await differentFilesOf(ctx, this.#deps, needs),
     };
   }
 
@@ -158,7 +160,8 @@ export class Standby {
   async #isNeeded(ctx: Ctx, { name, version }: BundleKey): Promise<boolean> {
     const { failovers, node } = this.#deps;
     const isNamedBy = (record: FailoverRecord | null) =>
-      record?.version === version && (record.takeover ? record.node : record.standby) === node;
+      (record?.version === version && (record.takeover ? record.node : record.standby) === node) ||
+      (record?.former?.version === version && record.former.standby === node);
     // The cache may be stale, so a bundle is deleted only after reading shared state.
     const record = isNamedBy(failovers.get(name)) ? failovers.get(name) : await failovers.fetch(ctx, name);
     if (record && !isNamedBy(record) && (this.#unnamed.get(version) ?? 0) > performance.now()) return true;

@@ -118,6 +118,8 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
     ...record,
     node,
     standby: null,
+    former: undefined,
+    differentFiles: undefined,
     problems: [],
     number: record.number + 1,
     takeover: { from: record.node, state: 'starting', isFinal: isFinal || record.takeover !== undefined },

@@ -46,6 +46,9 @@ async function openHost() {
     node: 'one',
     engine,
     failovers,
+    definitions: stub<ProtectionDeps['definitions']>({
+      readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
+    }),
     sharesEngine: true,
     disks: stub<ProtectionDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import {
   type LocalProject,
   withAssignment,
+  withFormerVersion,
   withLocalProject,
 } from '../../../../src/services/failover/protection/record-changes.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
@@ -18,7 +19,13 @@ const record: FailoverRecord = {
   number: 3,
   namesakes: [],
 };
-const writer = (node: string) => ({ node, isOfCluster: (other: string) => other !== 'removed' });
+/** @param user the host that uses the volume */
+const writer = (node: string, user: string | null = null) => ({
+  node,
+  isOfCluster: (other: string) => other !== 'removed',
+  isAvailable: (other: string) => !['removed', 'down'].includes(other),
+  userOf: () => user,
+});
 const seenBy = (node: string, change: Partial<LocalProject>, before: FailoverRecord | null = record) =>
   withLocalProject(before, { ...local, ...change }, writer(node));
 
@@ -45,6 +52,19 @@ describe('what the host of a project records', () => {
     expect(withAssignment(after, local, assignment, 'one')).toBe(after);
   });
 
+  it('keeps the last complete version through an update, until a standby has the new one', () => {
+    const former = { standby: 'two', version: assignment.version, running: ['db', 'web'] };
+    const stopped = seenBy('one', { containers: ['1', '2', '3'], running: [] });
+    const updated = { ...local, containers: ['3', '4'] };
+    const started = seenBy('one', updated, stopped);
+    const none = { standby: null, version: null, problems: ['host two is unavailable'] };
+    expect(withAssignment(started, updated, none, 'one')).toMatchObject({ version: null, former });
+    const next = { ...assignment, version: 'f'.repeat(16) };
+    expect(withAssignment(started, updated, next, 'one')?.former).toBeUndefined();
+    expect(withFormerVersion(stopped!)).toMatchObject(former);
+    expect(seenBy('one', updated, withFormerVersion(started!))).toMatchObject({ version: null, former });
+  });
+
   it('keeps the bundle valid for the containers that a takeover has made of it', () => {
     expect(seenBy('three', { containers: ['3', '4'] }, { ...record, node: 'three' })).toMatchObject(
       assignment,
@@ -66,9 +86,17 @@ describe('what the host of a project records', () => {
 
 describe('a second project with the same name', () => {
   it('is noted while it runs, and does not get the record', () => {
-    const after = seenBy('three', {});
+    const after = seenBy('three', { volumes: ['other'] });
     expect(after).toEqual({ ...record, namesakes: ['three'] });
     expect(seenBy('three', { running: [] }, after)).toEqual(record);
+  });
+
+  it('is a stray copy if it names the same volumes, unless its host uses them', () => {
+    const usedBy = (user: string | null, before = record) =>
+      withLocalProject(before, local, writer('three', user));
+    for (const user of ['one', null]) expect(usedBy(user)).toMatchObject({ node: 'one', strays: ['three'] });
+    expect(usedBy('three')).toMatchObject({ node: 'three', version: null });
+    expect(usedBy('three', { ...record, node: 'down' })).toMatchObject({ node: 'down' });
   });
 
   it.each([{ running: [] }, { node: 'removed', version: null }])('gets the record with %o', (change) => {

@@ -88,6 +88,9 @@ function depsOf(node: string): ProtectionDeps {
     link,
     engine: hosts[node]!.engine,
     hosts: filesOf(node),
+    definitions: stub<ProtectionDeps['definitions']>({
+      readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
+    }),
     sharesEngine: true,
     disks: stub<ProtectionDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
     isSettled: () => true,
