@@ -372,6 +372,18 @@ export const parts: readonly Part[] = [
     steps: [folder('moves')],
   },
   {
+    name: 'protection',
+    service: 'backups',
+    covers: [
+      'src/services/projects/',
+      'src/services/imports/',
+      'src/services/backups/',
+      'plugin/roles/Scan.pm',
+      'docs/protect.md',
+    ],
+    steps: [folder('protection')],
+  },
+  {
     name: 'release',
     covers: ['plugin/build/', 'plugin/release/', '.github/workflows/'],
     isLight: true,

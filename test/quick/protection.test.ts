@@ -1,0 +1,62 @@
+/** A Compose project with its data in directories, as most are, on one host. */
+import { afterAll, beforeAll, describe, expect } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../support/applications.js';
+import { whyNoConda } from '../support/conda.js';
+import type { LabHost } from '../support/lab.js';
+import { createSequence } from '../support/sequence.js';
+
+let host: LabHost;
+let wiki: Application;
+const composeFile = (version: string) => ({
+  services: {
+    app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', './library:/library'] }),
+  },
+});
+const read = () => wiki.inside('app', 'echo $VERSION $(cat /data/page /library/photo)');
+
+if (whyNoConda !== null) console.warn(`skipped the tests of project protect: ${whyNoConda}`);
+
+describe.skipIf(whyNoConda !== null)('project protect', () => {
+  const it = createSequence();
+
+  beforeAll(async () => {
+    host = await startApplicationHost('protect');
+    wiki = new Application(host, 'wiki');
+    await wiki.write({
+      'compose.yaml': composeFile('1'),
+      'data/page': 'text\n',
+      'library/photo': 'picture\n',
+    });
+    await wiki.run('docker compose up -d');
+  });
+
+  afterAll(() => host.close());
+
+  it('undoes an update with three commands, and asks about the directory that has no undo', async () => {
+    const printed = await wiki.run('docker openebs project protect wiki --yes');
+    expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
+    expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);
+    await wiki.write({ 'compose.yaml': composeFile('2') });
+    await wiki.run('docker compose up -d');
+    await wiki.inside('app', 'echo migrated >/data/page');
+    const asked = await wiki.try('docker openebs project rollback wiki');
+    expect(asked).toMatchObject({
+      code: 2,
+      stdout: expect.stringContaining('does not have /srv/wiki/library') as string,
+    });
+    await wiki.run('docker openebs project rollback wiki --yes');
+    expect(await read()).toBe('1 text picture');
+  });
+
+  it('brings the whole project back from its backup, and has rehearsed that', async () => {
+    await wiki.run(
+      'mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project wiki',
+    );
+    expect(await wiki.run('docker openebs backup verify --project wiki')).toContain(
+      'started, without a health check: app',
+    );
+    await wiki.run('docker compose down; docker volume rm wiki_data; rm -r /srv/wiki');
+    await wiki.run('docker openebs backup restore --project wiki --yes; docker compose up -d');
+    expect(await read()).toBe('1 text picture');
+  });
+});
