@@ -3,9 +3,10 @@
  * copy.bench.ts have more figures.
  */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { addLocalRepository, backUp } from '../support/backups.js';
+import { addLocalRepository, backUp, type LocalRepository } from '../support/backups.js';
 import { withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
+import { LONG_WAIT_MS } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {
   cleanUp,
@@ -21,17 +22,32 @@ import { atLeast, atMost, BULK_MIB, median, report, sized, timedMs } from './tab
 
 const ROUNDS = sized(5, 1);
 const DATA_MIB = sized(1024, 8);
+const FILE_MIB = sized(64, 8);
 let host: LabHost;
+let repository: LocalRepository;
 
 beforeAll(async () => {
   host = await startProductHost({ name: 'snapshot-bench', bootScript: withCli() }, NO_TRASH);
   await makeSharingPool(host, 'instant', '20G');
+  repository = await addLocalRepository(host);
 });
 
 afterAll(async () => {
   await host.close();
   report('snapshots');
 });
+
+/** Compares the backup of `BULK_MIB` in a directory with that of plain restic. */
+async function reportBackup(figure: string, ownMs: number, directory: string): Promise<void> {
+  await repository.run('rm -rf /var/lib/plain; restic -r /var/lib/plain init');
+  const plainMs = await timedMs(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
+  const speed = (ms: number) => (BULK_MIB * 1000) / ms;
+  atLeast(figure, speed(ownMs), {
+    unit: 'MiB/s',
+    goal: 0.9 * speed(plainMs),
+    yardstick: `90 % of plain restic (${speed(plainMs).toFixed(0)} MiB/s)`,
+  });
+}
 
 // Compares it with the update that it undoes.
 test('measures the rollback of three services', async () => {
@@ -97,25 +113,71 @@ test('measures a clone of the first of these snapshots', async () => {
   });
 });
 
+// The container notes the time ten times a second, so its longest pause is the stop.
+test('measures the stop of project protect, and the backup of a directory beside plain restic', async () => {
+  const shop = new ComposeProject(host, 'protected');
+  const command = ['sh', '-c', 'while :; do cat /proc/uptime >> /media/times; sleep 0.1; done'];
+  const app = { image: 'lab', command, stop_signal: 'SIGKILL', volumes: ['db:/data', './media:/media'] };
+  shop.write('docker-compose.yml', { services: { app }, volumes: { db: {} } });
+  const compose = (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
+  const fill = (file: string, mib: number) =>
+    shop.run(
+      `${compose} exec -T app dd if=/dev/urandom of=${file} bs=1M count=${String(mib)} iflag=fullblock oflag=direct`,
+    );
+  await shop.run(`${compose} up -d`);
+  await fill('/data/file', sized(2048, 8));
+  await shop.run(': > media/times; docker openebs project protect shop --yes -o pool=instant -o backup=none');
+  const times = shop.read('media/times').trim().split('\n').map(Number.parseFloat);
+  const pauses = times.slice(1).map((time, index) => time - times[index]!);
+  atMost('stop of a quiet project with 2 GiB by protect', Math.max(...pauses), {
+    goal: 10,
+    unit: 's',
+    yardstick: 'fixed',
+  });
+
+  await shop.run(`${compose} down -v; docker volume rm shop_db-original; rm docker-compose*.yml`);
+  const library = new ComposeProject(host, 'library');
+  library.write('docker-compose.yml', { services: { app: { image: 'lab', volumes: ['./media:/media'] } } });
+  const write = `dd if=/dev/urandom of=media/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
+  await library.run(
+    `${compose} -p library up -d; for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`,
+  );
+  const ownMs = await timedMs(() => backUp(host, '--project library'));
+  await library.run('for file in media/*; do dd if=$file iflag=nocache count=0; done');
+  await reportBackup('first backup of a directory', ownMs, `${library.directory}/media`);
+  await library.run(`${compose} -p library down; rm -r media`);
+});
+
+// Each write to a shared block splits an extent of the backing file, and a reflink takes time for each
+// extent.
+test('measures a snapshot after scattered writes', async () => {
+  const [mib, writes] = [sized(2048, 8), sized(50_000, 50)];
+  await createVolume(host, 'scattered', { size: '4G', pool: 'instant' });
+  await startIdle(host, 'scattered', 'scattered');
+  await inside(host, 'scattered', `dd if=/dev/zero of=/data/file bs=1M count=${String(mib)} oflag=direct`);
+  await takeSnapshot(host, 'scattered', 'before');
+  const file = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', 'scattered')}/root/data/file`;
+  const scatter = `open my $file, "+<", shift; for (1 .. ${String(writes)}) { sysseek $file, 4096 * int(rand ${String(mib * 256)}), 0; syswrite $file, "x" x 4096 }`;
+  await host.shellOk(`perl -e '${scatter}' ${file}; sync ${file}`, { timeoutMs: LONG_WAIT_MS });
+  await takeSnapshot(host, 'scattered', 'after');
+  atMost('writers held, after 50,000 scattered writes', await heldMsOf(host, 'scattered@after'), {
+    goal: 1000,
+    unit: 'ms',
+    yardstick: 'fixed',
+  });
+  await host.shellOk('docker rm -f scattered; docker volume rm scattered', { timeoutMs: LONG_WAIT_MS });
+});
+
 // Direct writes keep the files out of the page cache, which the snapshot could not use.
 test('measures a backup beside plain restic', async () => {
-  const fileMib = sized(64, 8);
-  const files = BULK_MIB / fileMib;
-  const repository = await addLocalRepository(host);
+  const files = BULK_MIB / FILE_MIB;
   await createVolume(host, 'saved', { size: '10G', pool: 'instant' });
   await startIdle(host, 'saved', 'saved');
-  const write = `dd if=/dev/urandom of=/data/$n bs=1M count=${String(fileMib)} iflag=fullblock oflag=direct`;
+  const write = `dd if=/dev/urandom of=/data/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
   await inside(host, 'saved', `for n in $(seq ${String(files)}); do ${write}; done`);
   const directory = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', 'saved')}/root/data`;
   const ownMs = await timedMs(() => backUp(host, 'saved'));
-  await repository.run('restic -r /var/lib/plain init');
-  const plainMs = await timedMs(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
-  const speed = (ms: number) => (BULK_MIB * 1000) / ms;
-  atLeast('first backup of a volume in use', speed(ownMs), {
-    unit: 'MiB/s',
-    goal: 0.9 * speed(plainMs),
-    yardstick: `90 % of plain restic (${speed(plainMs).toFixed(0)} MiB/s)`,
-  });
+  await reportBackup('first backup of a volume in use', ownMs, directory);
   const storedBytes = async () => Number.parseInt(await repository.run('du -sb $RESTIC_REPOSITORY'));
   const before = await storedBytes();
   await backUp(host, 'saved');
