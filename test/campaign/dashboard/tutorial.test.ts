@@ -8,7 +8,9 @@ import { startLabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { blockOf } from '../../support/pages.js';
 
-it('installs, undoes an update, restores a backup and starts the dashboard', async ({ skip }) => {
+it('installs, protects a project, undoes an update, rehearses a restore and starts the dashboard', async ({
+  skip,
+}) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const host = await startLabHost({
     name: 'tutorial',
@@ -25,9 +27,17 @@ it('installs, undoes an update, restores a backup and starts the dashboard', asy
 
   shop.write('compose.yaml', blockOf('tutorial', 'services:').replace('image:', 'init: true\n    image:'));
   await shop.run(blockOf('tutorial', 'echo tea'));
-  expect(await shop.run(blockOf('tutorial', 'project rollback'))).toMatch(/^tea$/m);
+  // The test has no terminal, and its update loses the data.
+  await shop.run(
+    blockOf('tutorial', 'project rollback')
+      .replace('protect shop', 'protect shop --yes')
+      .replace('up -d', 'up -d && docker compose exec web rm /data/orders'),
+  );
+  expect(await shop.run('docker compose exec web cat /data/orders')).toBe('tea');
   expect(shop.read('compose.yaml')).toContain('nginx:1.27');
-  expect(await shop.run(blockOf('tutorial', 'backup restore'))).toMatch(/^tea$/m);
+  await shop.run(blockOf('tutorial', 'backup verify'));
+  expect(await shop.run('docker openebs project inspect shop')).toContain('it ran again');
   expect((await startDashboard(host)).origin).toContain('127.0.0.1');
-  await shop.run('docker compose down --volumes; docker openebs backup repo rm practice');
+  await shop.run('docker openebs project unprotect shop --yes; docker openebs backup repo rm practice');
+  expect(shop.read('data/orders')).toBe('tea\n');
 }, 900_000);
