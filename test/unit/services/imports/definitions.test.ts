@@ -1,0 +1,64 @@
+/** What a host remembers of a protected project when its user changes it. */
+import { expect, it } from 'vitest';
+import { textOf } from '../../../../src/services/projects/manifest.js';
+import type { ImportHost } from '../../../fakes/services/imports/import-host.js';
+import { addService, DIRECTORY, planOf, startWiki } from '../../../fakes/services/imports/protected-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+
+const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;
+
+const survey = async (host: ImportHost) =>
+  (await host.tracking.tracker.survey(ctx, 'wiki', { isNamed: true, scans: true }))!;
+
+async function remove(host: ImportHost, container: string): Promise<void> {
+  await host.engine.stopContainer(ctx, container);
+  await host.engine.remove(ctx, 'containers', container);
+}
+
+it('forgets a service that was removed, and keeps the files from which the others were created', async () => {
+  const host = await startWiki();
+  await addService(host, 'worker', []);
+  const deployed = host.disk.files.get(COMPOSE_FILE);
+  await survey(host);
+  await remove(host, 'worker');
+  expect((await survey(host)).definition.containers).toHaveLength(2);
+  host.disk.files.set(COMPOSE_FILE, 'services: { app: { image: newer } }');
+  const { containers, deployment } = (await survey(host)).definition;
+  expect(containers.map(({ service }) => service)).toEqual(['app']);
+  expect(textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE))).toBe(deployed);
+});
+
+it('closes the gap of a missing file when the file is there', async () => {
+  const host = await startWiki();
+  host.disk.files.set(COMPOSE_FILE, 'include: [db.yaml]\nservices: { app: {} }');
+  const kinds = async () => (await survey(host)).places.map(({ kind }) => kind);
+  expect(await kinds()).toContain('missing file');
+  host.disk.files.set(`${DIRECTORY}/db.yaml`, 'services: {}');
+  expect(await kinds()).not.toContain('missing file');
+});
+
+it('still knows a local volume after `down --volumes`, and does not create it again', async () => {
+  const host = await startWiki();
+  await survey(host);
+  await remove(host, 'app');
+  await host.engine.remove(ctx, 'volumes', 'wiki_cache');
+  const { places, scans } = await survey(host);
+  expect(places).toContainEqual(expect.objectContaining({ kind: 'local volume', source: 'wiki_cache' }));
+  expect(scans.has('wiki_cache')).toBe(false);
+});
+
+it.each([
+  ['/volumes/portainer/wiki/compose.yaml', 'Portainer gives Compose no override file'],
+  [COMPOSE_FILE, null],
+])('takes a project below a mount of Portainer for its own only if it has %s', async (file, reason) => {
+  const host = await startWiki();
+  host.engine.tags.set('portainer/portainer-ce', 'sha256:1');
+  await host.engine.create(ctx, 'containers', 'portainer', {
+    Image: 'portainer/portainer-ce',
+    HostConfig: { Binds: ['/var/run/docker.sock:/var/run/docker.sock', '/volumes/portainer:/srv'] },
+  });
+  host.disk.files.clear();
+  host.disk.files.set(file, 'services: { app: {} }');
+  const { places } = await planOf(host);
+  expect(places.find(({ place }) => place.source === `${DIRECTORY}/data`)?.reason).toBe(reason);
+});
