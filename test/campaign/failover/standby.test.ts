@@ -174,7 +174,10 @@ END
       /^700 root(\n600 root)+$/,
     );
     const search = `grep -rlF ${PASSWORD} /var/lib/openebs --exclude=disk.img || true`;
-    for (const host of [one, three]) expect(await host.shellOk(search)).toBe('');
+    expect(await three.shellOk(search)).toBe('');
+    const definition = '/var/lib/openebs/projects/site/definition.json';
+    expect(await one.shellOk(search)).toBe(definition);
+    expect(await one.shellOk(`stat -c %a ${definition}`)).toBe('600');
     for (const host of hosts) expect(host.log()).not.toContain(PASSWORD);
     expect(await two.shellOk(`ls ${DIRECTORY} 2>&1 || true`)).toContain('No such file');
   });

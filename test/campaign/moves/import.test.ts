@@ -193,6 +193,8 @@ it.for(['1', '2.40.1', '5.5.1'])(
     await upChangesNothing();
     if (secrets) expect(await shop.run(`${compose} exec -T db cat /run/secrets/word`)).toBe('secret');
     await shop.run(`${compose} down; ${compose} up -d`);
+    // Compose 1 gets no override file, so its anonymous volume is a new one, as it is without the plugin.
+    if (version === '1') await shop.run(`${compose} exec -T db sh -c 'echo cache > /anonymous/file'`);
     expect(await shop.run(`${compose} exec -T db cat /data/file`)).toBe('orders');
     expect((await statusOf(host, 'shop_db')).mountsHere).toBe(1);
     await openebsOk(host, 'project unprotect shop --yes');
