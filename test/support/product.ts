@@ -286,9 +286,9 @@ function linesOf(text: string): string[] {
  */
 async function filesOf(host: LabHost): Promise<string[]> {
   // State backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about
-  // pools.
+  // pools, or the definitions of projects, which outlive their volumes.
   const find =
-    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./state-backups -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
+    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./state-backups -prune -o -path ./projects -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
   let files: string[] = [];
   for (let tries = 0; tries < 10; tries += 1) {
     files = linesOf(await host.shellOk(find));
