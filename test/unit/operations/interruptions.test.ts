@@ -59,6 +59,7 @@ const LOW_LEVEL = / (file rename|record (write|cache)|count \w+)$|[a-z][A-Z]/;
 /** A dead process can call nothing. */
 const outsideOfPlugins = AsyncLocalStorage.snapshot();
 const POLL_MS = 15;
+/** For one run. Each fault adds a quarter of it, because a run can have dozens. */
 const TIMEOUT_SECONDS = 20;
 
 /**
@@ -181,12 +182,13 @@ async function expectRecovery(
   }
   const before = await observe(scene);
   // A scene may mock the other clocks.
-  const end = process.uptime() + TIMEOUT_SECONDS;
+  const begun = process.uptime();
+  const isOverdue = () => process.uptime() > begun + TIMEOUT_SECONDS * (1 + struck.length / 4);
   const until = async (isReached: () => Promise<boolean>) => {
     do {
       await setTimeout(POLL_MS);
       await recovered();
-    } while (!(await isReached()) && process.uptime() < end);
+    } while (!(await isReached()) && !isOverdue());
   };
   await begin();
   await until(async () => (await scene.hosts[0].plugin().operations.running(ctx)).length === 0);
@@ -199,7 +201,7 @@ async function expectRecovery(
   });
 }
 
-describe.each(rows)('the $kind', (row) => {
+describe.each(rows)('the $kind', { timeout: 300_000 }, (row) => {
   it.each(Object.entries(FAULTS))('recovers from %s at each fail point', async (_name, fault) => {
     const visited = new Set<string>();
     while (!(await interrupt(row, fault, visited)));
