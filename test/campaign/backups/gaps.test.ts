@@ -48,8 +48,8 @@ test('a backup keeps the last version of a Compose file that has vanished', asyn
   await host.shellOk('mv /var/lib/blog /var/lib/moved');
   await openebsOk(host, 'backup create --project blog --yes');
   await host.shellOk('docker rm $(docker ps -aq --filter volume=blog_db)');
-  await openebsOk(host, 'backup restore --project blog --yes');
-  expect(await host.shellOk('cat /var/lib/blog/compose.yml')).toBe('services: {}');
+  await openebsOk(host, 'backup restore --project blog --files-in /var/lib/again');
+  expect(await host.shellOk('cat /var/lib/again/blog/compose.yml')).toBe('services: {}');
 });
 
 test('a backup fails if the command after its snapshot fails', async () => {

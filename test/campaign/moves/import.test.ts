@@ -182,6 +182,8 @@ it.for(['1', '2.40.1', '5.5.1'])(
     ${compose} exec -T web sh -c 'echo photo > /data/file'`);
 
     expect(await openebs(host, 'project protect shop -o snapshots=none --yes')).toMatchObject({ code: 0 });
+    // Only Compose can compute the hash of the service whose anonymous volume has got a name.
+    if (version !== '1') expect(await shop.run(`${compose} up -d`)).not.toMatch(/web-1 +Recreat/);
     const containers = await shop.containers();
     const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
     const upChangesNothing = async () => {
