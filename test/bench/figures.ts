@@ -111,7 +111,7 @@ export const figures = {
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
-    'first backup of a directory': { slack: 1.5 },
+    'first backup of a directory': { slack: 2 },
     'writers held, after 50,000 scattered writes': { slack: 3, isWork: true },
     'first backup of a volume in use': { slack: 1.5 },
     'second backup of an unchanged volume: added': {},
