@@ -113,7 +113,9 @@ withCompose('a taken port is refused while the project runs', async () => {
   const { code, stderr } = await move(one, two);
   expect(code).toBe(1);
   expect(stderr).toEqual(expect.stringContaining('port 8080/tcp is in use on host two'));
-  expect((await openebs(two, 'project move shop two')).stderr).toContain('run the command on host one');
+  expect((await openebs(two, 'project move shop two')).stderr).toContain(
+    'port 8080/tcp is in use on host two',
+  );
   expect(await containersOn(one)).toBe(before);
   await two.ok('rm', '-f', 'taker');
 });
