@@ -15,10 +15,12 @@ export const READ_ONLY_SOCKET = '/run/openebs-read-only.sock';
 /** This is enough for most requests. Slower ones, such as state backups, set their own `timeoutMs`. */
 const TIMEOUT_MS = 30_000;
 /**
- * `docker plugin enable` returns before the admin socket listens. A command waits for it until it has run
- * this long.
+ * `docker plugin enable` returns before the admin socket listens, on a busy host long before. A command waits
+ * for it until it has run this long.
  */
-const START_WAIT_MS = 10_000;
+const START_WAIT_MS = 60_000;
+/** A start that has reported the same obstacle for this long is not waited for. */
+const BLOCKED_MS = 10_000;
 const POLL_MS = 200;
 const PROBE_MS = 3000;
 /** The system's error codes that mean that the plugin has not received the request. */
@@ -37,6 +39,15 @@ export interface ClientSituation extends SocketSituation {
 export function createSender(situation: ClientSituation, usualMs = TIMEOUT_MS): SendCall {
   const { socketPath, sudoLine = 'sudo docker openebs ...' } = situation;
   const waitsUntilMs = performance.now() + START_WAIT_MS;
+  /** When the plugin first gave each report. */
+  const reportedAtMs = new Map<string, number>();
+
+  function isBlocked({ report }: PluginStarting): boolean {
+    if (report === null) return false;
+    const sinceMs = reportedAtMs.get(report) ?? performance.now();
+    reportedAtMs.set(report, sinceMs);
+    return performance.now() - sinceMs >= BLOCKED_MS;
+  }
 
   async function ask(request: SocketRequest, timeoutMs = usualMs): Promise<unknown> {
     const untilMs = Math.min(waitsUntilMs, performance.now() + timeoutMs);
@@ -44,7 +55,8 @@ export function createSender(situation: ClientSituation, usualMs = TIMEOUT_MS): 
       try {
         return await askOnce(request, timeoutMs);
       } catch (reason) {
-        if (!(reason instanceof PluginStarting) || performance.now() >= untilMs) throw reason;
+        if (!(reason instanceof PluginStarting) || isBlocked(reason) || performance.now() >= untilMs)
+          throw reason;
       }
       await delay(POLL_MS);
     }
