@@ -6,11 +6,12 @@ import type { LabHost } from '../support/lab.js';
 import { pgbench, POSTGRES_VOLUME, startPostgres } from '../support/pgbench.js';
 import { createVolume, inside, NO_TRASH, startProductHost } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
-import { atLeast, atMost, hasLongFigures, report, sized } from './table.js';
+import { atLeast, atMost, hasLongFigures, median, report, sized } from './table.js';
 
 const DRIVERS = ['local', 'openebs', 'iscsi'] as const;
-const SECONDS = sized(4, 1);
-const ROUNDS = sized(2, 1);
+/** Many short rounds in turn, and their median: the speed of a shared machine changes within seconds. */
+const SECONDS = 1;
+const ROUNDS = sized(9, 1);
 /** Unit: 100,000 accounts. */
 const SCALE = sized(10, 1);
 let host: LabHost;
@@ -53,24 +54,27 @@ test('measures transactions per second', async () => {
       return (await host.docker('exec', driver, `${bin}/pg_isready`, '-h', '/tmp')).code === 0;
     });
     await inside(host, driver, `${bin}/pgbench -h /tmp -i -q -s ${String(SCALE)} postgres 2>/dev/null`);
+    // Otherwise the first rounds would compete with the writing of these tables.
+    await inside(host, driver, `${bin}/psql -h /tmp -c checkpoint postgres`);
   };
   await Promise.all(DRIVERS.map(prepare));
   for (const clients of [1, 8]) {
-    const sums = { local: 0, openebs: 0, iscsi: 0 };
+    const rates: Record<(typeof DRIVERS)[number], number[]> = { local: [], openebs: [], iscsi: [] };
     for (let round = 0; round < ROUNDS; round += 1) {
       for (const driver of DRIVERS) {
-        const run = `${bin}/pgbench -h /tmp -c ${String(clients)} -j 2 -T ${String(SECONDS)} postgres 2>/dev/null`;
-        sums[driver] += Number(/tps = ([\d.]+)/.exec(await inside(host, driver, run))?.[1]);
+        const run = `${bin}/pgbench -h /tmp -n -c ${String(clients)} -j 2 -T ${String(SECONDS)} postgres 2>/dev/null`;
+        rates[driver].push(Number(/tps = ([\d.]+)/.exec(await inside(host, driver, run))?.[1]));
       }
     }
-    for (const [name, sum, percent] of [
-      ['PostgreSQL', sums.openebs, 90],
-      ['PostgreSQL over iSCSI', sums.iscsi, 60],
+    const local = median(rates.local);
+    for (const [name, own, percent] of [
+      ['PostgreSQL', rates.openebs, 90],
+      ['PostgreSQL over iSCSI', rates.iscsi, 60],
     ] as const)
-      atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, sum / ROUNDS, {
-        goal: ((percent / 100) * sums.local) / ROUNDS,
+      atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, median(own), {
+        goal: (percent / 100) * local,
         unit: 'tps',
-        yardstick: `${String(percent)} % of a volume of the local driver (${(sums.local / ROUNDS).toFixed(0)})`,
+        yardstick: `${String(percent)} % of a volume of the local driver (${local.toFixed(0)})`,
       });
   }
 });
