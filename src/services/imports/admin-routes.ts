@@ -41,6 +41,7 @@ const protection = ofProject.extend({
   exclude: places,
   options,
   hasExtraFile: z.boolean(),
+  pool: z.string().optional(),
 });
 
 /** Other hosts can call these too (projects/hosts/forwarding.ts). */

@@ -13,6 +13,7 @@ import {
 } from '../../dataplane/jobs/jobs.js';
 import { AppError } from '../../errors.js';
 import { plain } from '../../lib/text.js';
+import { GUARD_PREFIX } from '../projects/definition/file-names.js';
 
 export interface DirectoryUsage {
   /** What its files occupy on the disk, without their holes. */
@@ -164,15 +165,13 @@ const PUT_BACK = `${EXISTS}
     rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
-/** Nothing can create this path: /proc takes no new entries. */
-const LINK_PREFIX = '/proc/moved-to-openebs-volume/';
-const IS_LINK = `is_link() { case $(readlink "$1") in ${LINK_PREFIX}*) ;; *) return 1 ;; esac; }`;
+const IS_LINK = `is_link() { case $(readlink "$1") in ${GUARD_PREFIX}*) ;; *) return 1 ;; esac; }`;
 /** A container that starts between the two steps makes an empty directory. */
 const RETIRE = `${EXISTS}; ${IS_LINK}
   exists "$2" || mv --no-copy -T "$1" "$2"
   if ! is_link "$1"; then
     if exists "$1"; then rmdir "$1"; fi
-    ln -sT "${LINK_PREFIX}$3" "$1"
+    ln -sT "${GUARD_PREFIX}$3" "$1"
   fi
   sync /parent`;
 const REPLACE_LINK = `${EXISTS}; ${IS_LINK}

@@ -33,11 +33,26 @@ export function textOf(file: SavedFile | undefined): string {
   return Buffer.from(file?.copy?.base64 ?? '', 'base64').toString();
 }
 
+const declaredMount = z.object({
+  service: z.string(),
+  /** An absolute path; the name of a volume in the file; or empty for an anonymous one. */
+  source: z.string(),
+  /** As Docker has it. */
+  target: z.string(),
+  /** In the long syntax, Compose compares targets as they are written. */
+  writtenTarget: z.string().optional(),
+  isReadOnly: z.boolean(),
+});
+/** A mount in the user's Compose files. */
+export type DeclaredMount = z.infer<typeof declaredMount>;
+
 /** What the reader has found in the files (definition/reader.ts). */
 const contents = z.object({
   /** The paths of all Compose files, also those from `include` and `extends`. */
   composeFiles: z.array(z.string()),
   services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
+  /** Without those that depend on a variable of a shell. */
+  mounts: z.array(declaredMount).optional(),
   buildContexts: z.array(z.string()),
   /** The variables that have neither a value in an env file nor a default. */
   unsetVariables: z.array(z.string()),

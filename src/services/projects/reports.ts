@@ -13,6 +13,8 @@ export interface ProjectExtension {
    * `invalid_argument`.
    */
   readonly options: Readonly<Record<string, (text: string) => string>>;
+  /** Those that `project protect --pool` sets for a pool of all hosts, unless the user gives them. */
+  readonly optionsInSharedPool?: Readonly<Record<string, string>>;
   reportOn(project: ProjectRecord): ExtensionReport;
 }
 
@@ -52,6 +54,11 @@ export class ProjectReports {
 
   all(): ProjectReport[] {
     return this.#deps.projectRecords.known().map((record) => this.reportOn(record));
+  }
+
+  /** Returns the records of the projects of all hosts. */
+  known(): readonly ProjectRecord[] {
+    return this.#deps.projectRecords.known();
   }
 
   /** Returns the records of the projects that are on their own hosts, without stray copies. */
@@ -118,7 +125,7 @@ function formerPlacesInUse({ name, places, protection }: ProjectRecord): Gap[] {
     if (used === undefined) return [];
     const what = from === 'directory' ? source : `a new volume at ${used.key}`;
     return {
-      what: `its containers mount ${what}, but the data is in volume ${volume}: Compose has not read ${override}, or that lacks the mount`,
+      what: `its ${used.isOnlyDeclared ? 'Compose files' : 'containers'} mount ${what}, but the data is in volume ${volume}: Compose has not read ${override}, or that lacks the mount`,
       todo: `run "docker openebs project protect ${name}", which brings that file up to date, and then "docker compose up -d". If you use --file, name that file last`,
     };
   });

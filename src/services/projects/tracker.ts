@@ -29,6 +29,7 @@ import {
 } from './hosts/records.js';
 import { type Definition, isProjectName, ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
+import { inDirectory } from './places/conversions.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
@@ -80,6 +81,7 @@ export class ProjectTracker {
   readonly #locks = new KeyedMutex();
   /** The projects for which this process has written a record. */
   readonly #published = new Set<string>();
+  readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(life: Ctx, deps: TrackerDeps) {
     this.#deps = deps;
@@ -99,6 +101,11 @@ export class ProjectTracker {
     const { action, attributes } = item.event;
     const project = attributes[PROJECT_LABEL] ?? '';
     if (['create', 'destroy'].includes(action) && isProjectName(project)) this.#queue.add(project);
+  }
+
+  /** Calls the listener whenever this host has recorded a project, or has withdrawn its record. */
+  onRecord(listener: (project: string) => void): void {
+    this.#listeners.push(listener);
   }
 
   /** Looks again at the projects whose record is lost, or that another host has too. */
@@ -170,6 +177,9 @@ export class ProjectTracker {
         lineage: predecessor.lineage,
         protection: predecessor.protection,
       };
+    const { directory } = definition.deployment.source;
+    if (state.protection && directory !== '')
+      state = { ...state, protection: inDirectory(state.protection, directory) };
     const found = scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
     if (scans) state = { ...state, databases: databasesOf(found) };
     places = await this.placesOf(ctx, definition, state);
@@ -233,6 +243,7 @@ export class ProjectTracker {
     const { node, notifications, projectRecords, reports } = this.#deps;
     const former = await projectRecords.change(ctx, summary.name, () => summary);
     this.#published.add(summary.name);
+    for (const listener of this.#listeners) listener(summary.name);
     const textsOf = (one: ProjectSummary) => reports.gapsOf({ ...one, node }).map(({ what }) => what);
     const added = textsOf(summary).filter((what) => !(former && textsOf(former).includes(what)));
     if (added.length === 0) return;
@@ -245,7 +256,7 @@ export class ProjectTracker {
     const isRecorded = projectRecords.known().some((one) => one.node === node && one.name === project);
     if (isRecorded || this.#published.has(project))
       await projectRecords.change(ctx, project, () => undefined);
-    this.#published.delete(project);
+    if (this.#published.delete(project)) for (const listener of this.#listeners) listener(project);
   }
 
   async #forget(ctx: Ctx, project: string): Promise<void> {

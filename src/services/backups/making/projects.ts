@@ -89,7 +89,10 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   const saved = places.map((place): SavedPlace => {
     const type = scans.get(place.source)?.type;
     if (!isBackedUpInPlace(place)) return place;
-    if (type === 'special' || (type === undefined && place.kind === 'project files'))
+    if (
+      type === 'special' ||
+      (type === undefined && (place.kind === 'project files' || place.isOnlyDeclared))
+    )
       return { ...place, kind: 'no data' };
     return { ...place, backup: backupNameOf(name, place), isFile: type === 'file' };
   });

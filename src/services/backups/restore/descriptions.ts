@@ -78,6 +78,7 @@ export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<Pro
     places,
     profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
     unnamedVolumes: unnamedVolumesOf(description),
+    conversions: (description.protection?.conversions ?? []).filter(({ from }) => from === 'directory'),
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
     gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
     notes: [

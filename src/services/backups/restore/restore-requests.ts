@@ -78,6 +78,8 @@ export interface RestoredProject extends Pick<Configuration, 'source' | 'files'>
   readonly profiles?: readonly string[];
   /** The volumes that its Compose files do not name, such as anonymous ones. */
   readonly unnamedVolumes?: OverrideContent['mounted'];
+  /** The directories that have become volumes. */
+  readonly conversions?: readonly { readonly source: string; readonly volume: string }[];
 }
 
 /** The files of a project, with what the user should know before starting it. */

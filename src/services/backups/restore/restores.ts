@@ -20,7 +20,7 @@ import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import { takenNameError } from '../../../volumes/volume-errors.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { isComposeLabel } from '../../../docker/container-labels.js';
-import { isWithin } from '../../projects/definition/file-names.js';
+import { inDirectory } from '../../projects/places/conversions.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
 import type { ProjectTracker } from '../../projects/tracker.js';
@@ -272,16 +272,9 @@ export class Restores implements RestoreRequests {
   ): Promise<boolean> {
     const { configuration, lineage, protection: former } = await this.#readDescription(ctx, request);
     if (lineage === undefined) return false;
-    const from = configuration.source.directory;
-    const moved = (key: string) =>
-      isWithin(key, from) ? posix.join(request.directory, posix.relative(from, key)) : key;
     const protection = former && {
+      ...inDirectory({ ...former, directory: configuration.source.directory }, request.directory),
       since: new Date().toISOString(),
-      options: former.options,
-      kept: former.kept.map(moved),
-      excluded: former.excluded.map(moved),
-      conversions: former.conversions.map((one) => ({ ...one, source: moved(one.source) })),
-      override: former.override && moved(former.override),
     };
     const repository = protection?.options['backup-repo'];
     if (protection && repository && !this.#deps.repositories.known().some(({ name }) => name === repository))

@@ -40,6 +40,10 @@ export const projectProtect: Command = withOptions({
     'PLACE is a path, the name of a volume, or SERVICE:PATH_IN_CONTAINER.',
   arguments: [{ type: projectName }],
   options: {
+    pool: optional(
+      text('POOL'),
+      'Put all its volumes into this pool. In a replicated pool or Ceph, also turn failover on',
+    ),
     keep: repeated(place, 'Do not turn this place into a volume, but back it up'),
     convert: repeated(place, 'Turn this place into a volume, although it looks like media or settings'),
     exclude: repeated(place, 'Do not protect this place, and do not report it'),

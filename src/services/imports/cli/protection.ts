@@ -6,11 +6,11 @@ import path from 'node:path';
 import type { InputOf } from '../../../admin/contract.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
-import { followOperation } from '../../../cli/operations.js';
+import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
 import { few, forShell } from '../../../lib/text.js';
-import { readModel, readModelWith, toComposeProject } from '../../projects/cli/configuration.js';
+import { readModel, findErrorWith, toComposeProject } from '../../projects/cli/configuration.js';
 import { describeProject, notesOnProject, usersOf } from '../../projects/cli/inspect.js';
 import { type OpenProject, openProject } from '../../projects/cli/open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from '../../projects/cli/snapshots.js';
@@ -20,6 +20,7 @@ import type { ExportPlan } from '../protection/export-kind.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/protections.js';
 
 interface ProtectOptions extends YesOption {
+  readonly pool: string | undefined;
   readonly keep: readonly string[];
   readonly convert: readonly string[];
   readonly exclude: readonly string[];
@@ -33,7 +34,7 @@ const UNCHANGED = 'nothing was changed';
 export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''], options }, context) => {
   const open = await openProject(context, project);
   const { admin } = open;
-  const { keep, convert, exclude } = options;
+  const { keep, convert, exclude, pool } = options;
   const request: InputOf<'POST', '/v1/projects/protection-plans'> = {
     project,
     keep,
@@ -41,11 +42,14 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
     exclude,
     options: parseOptArguments(options.opt),
     hasExtraFile: options.extraFile,
+    pool,
   };
   const plan = await admin.post('/v1/projects/protection-plans', request, CHANGE_TIMEOUT_MS);
   await rejectUnfitOverride(open, plan);
   const text =
-    plan.running === null ? describePlan(open, plan) : `operation ${plan.running} converts the project\n`;
+    plan.running === null
+      ? describePlan(open, plan, pool)
+      : `operation ${plan.running} converts the project\n`;
   if (options.dryRun) return { document: plan, text };
   let operation = plan.running;
   if (plan.isNew) {
@@ -55,6 +59,11 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
     ({ operation } = await admin.post('/v1/projects/protections', { ...request, agreed }, CHANGE_TIMEOUT_MS));
   }
   const notes = operation === null ? [] : await followConversion(context, operation);
+  for (const volume of plan.moved) await moveVolume(context, volume, pool);
+  if (plan.running !== null && pool !== undefined)
+    notes.push(
+      `an earlier command had begun this: repeat this one to move its other volumes to pool ${pool}`,
+    );
   if (plan.isNew || plan.running !== null) notes.push(...(await takeFirstSnapshot(context, open)));
   else notes.push(`project ${project} is protected already, and has nothing new`);
   return report(open, notes);
@@ -63,6 +72,13 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
 async function followConversion(context: CommandContext, operation: string): Promise<string[]> {
   const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   return [...remark.split('; '), 'when everything works, remove the originals to free their space'];
+}
+
+/** If this command is interrupted, its repetition moves the rest. */
+async function moveVolume(context: CommandContext, volume: string, pool: string | undefined): Promise<void> {
+  context.printError(`moving volume ${volume} to pool ${pool ?? ''}\n`);
+  const { id } = await context.admin.post('/v1/moves', { volume, pool, restart: true }, CHANGE_TIMEOUT_MS);
+  if (id !== null) await followMove(context, id);
 }
 
 async function report({ admin, view }: OpenProject, notes: readonly string[]): Promise<Output> {
@@ -86,12 +102,12 @@ async function rejectUnfitOverride(open: OpenProject, { override }: ProtectionPl
     ...rest,
     source: { ...source, files: source.files.filter((file) => file !== override.path) },
   };
-  if ((await readModelWith(project, override.text)) !== null || !('services' in (await readModel(project))))
-    return;
+  const error = await findErrorWith(project, override.text);
+  if (error === null || !('services' in (await readModel(project)))) return;
   throw new Failure(
     exitCodes.failed,
     `${UNCHANGED}, because Compose rejects the project with this ${override.path}:\n${override.text}` +
-      'Upgrade Compose, or name the places that stay as they are with --keep',
+      `It says: ${error}\nUpgrade Compose, or name the places that stay as they are with --keep`,
   );
 }
 
@@ -119,15 +135,15 @@ async function takeFirstSnapshot(
   }
 }
 
-function describePlan({ view }: OpenProject, plan: ProtectionPlan): string {
-  const { override, places, protection, recreated } = plan;
+function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): string {
+  const { moved, override, places, protection, recreated } = plan;
   const rows = places
     .filter(({ place }) => place.kind !== 'no data')
     .map((one) => [
       describePlace(one.place),
       usersOf(one.place),
       one.bytes === null ? '-' : size(one.bytes),
-      planOf(view.name, one),
+      moved.includes(one.place.source) ? `moves to pool ${pool}, with a short stop` : planOf(view.name, one),
     ]);
   const schedule = protection.options['snapshots'] ?? 'none';
   const files = [...view.source.files.filter((file) => file !== override?.path), override?.path ?? ''];
@@ -142,6 +158,7 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan): string {
           ? `no schedule: run "docker openebs project snapshot ${view.name}" before each update`
           : schedule,
       ],
+      ['pool', pool],
       ...plan.facts,
       [
         'stops',
@@ -165,6 +182,8 @@ function planOf(project: string, { place, reason, volume }: PlannedPlace): strin
   if (volume !== null)
     return volume === place.source ? 'becomes an openebs volume' : `becomes volume ${volume}`;
   if (place.isLeftOut) return 'is left out';
+  if (place.kind === 'volume' && place.reason !== undefined)
+    return `is no longer mounted there: ${place.reason}`;
   const gap = gapOf(project, place);
   if (gap) return `GAP: ${gap.what}`;
   if (!isBackedUpInPlace(place)) return STAYING[place.kind] ?? 'stays';

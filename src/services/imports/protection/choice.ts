@@ -4,6 +4,8 @@ import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, quote } from '../../../lib/text.js';
 import { isWithin } from '../../projects/definition/file-names.js';
+import type { DeclaredMount } from '../../projects/manifest.js';
+import { hiddenMountsOf, isSameMount, withDeclarations } from '../../projects/places/conversions.js';
 import { MAX_FILES, type Scan } from '../../projects/places/scan.js';
 import type { Conversion, Place, Protection } from '../../projects/places/shapes.js';
 
@@ -80,6 +82,7 @@ function obstacleOf(facts: ChoiceFacts, place: Place): string | null {
         one.mounts.some((mount) => `${mount.service}:${mount.target}` === key),
   );
   if (former) return `its data is in volume ${former.volume} already`;
+  if (place.isOnlyDeclared) return 'no container mounts it now';
   if (isShare === true) return 'it is a network share';
   if (scan === undefined) return 'it does not exist';
   if (scan.type !== 'directory') return 'it is a single file';
@@ -153,18 +156,21 @@ function coversDirectory(places: readonly Place[], mounts: Place['mounts']): boo
   );
 }
 
-/** Adds the mounts that the Compose files have gained since a directory was converted. */
+/**
+ * Adds the mounts that the Compose files have gained since a directory was converted, and drops those for
+ * which they have another source now.
+ */
 export function withPresentMounts(
   conversions: readonly Conversion[],
   places: readonly Place[],
+  declared: readonly DeclaredMount[] = [],
 ): Conversion[] {
   return conversions.map((conversion) => {
     const { from, mounts, source } = conversion;
     const present = from === 'directory' ? (places.find((one) => one.source === source)?.mounts ?? []) : [];
-    const others = mounts.filter(
-      ({ service, target }) => !present.some((one) => one.service === service && one.target === target),
-    );
-    return { ...conversion, mounts: [...others, ...present] };
+    const replaced = [...present, ...hiddenMountsOf(conversion, declared)];
+    const others = mounts.filter((mount) => !replaced.some((one) => isSameMount(one, mount)));
+    return withDeclarations({ ...conversion, mounts: [...others, ...present] }, declared);
   });
 }
 

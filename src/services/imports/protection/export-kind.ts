@@ -8,13 +8,14 @@
  * - A volume is removed only after the last comparison, which comes after its containers were removed.
  * - Nothing that is at the former place is ever deleted, except the link that `project protect` has left.
  */
+import path from 'node:path';
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { composeProjectOf, isOwnContainer } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { Container } from '../../../docker/shapes.js';
-import { AppError } from '../../../errors.js';
+import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few, quote } from '../../../lib/text.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
@@ -227,7 +228,13 @@ class Export {
   }
 
   #copy(ctx: Ctx, pair: CopyPair, equality: 'times' | 'contents'): Promise<void> {
-    return this.#directories.copy(ctx, pair, equality, () => undefined);
+    return this.#directories
+      .copy(ctx, pair, equality, () => undefined)
+      .catch((cause: unknown) => {
+        if (!hasCode(cause, 'no_space')) throw cause;
+        const text = `${cause.message} on the disk of ${path.dirname(pair.to)}: free space there, for example by deleting the originals that "project protect" has kept`;
+        throw new AppError('no_space', text, { cause });
+      });
   }
 
   async #makeEqual(ctx: Ctx, pair: CopyPair): Promise<void> {

@@ -12,7 +12,8 @@ import {
 import { overrideText } from '../../projects/definition/override-text.js';
 import { referencesOf } from '../../projects/definition/compose-file.js';
 import { type Definition, type SavedFile, textOf } from '../../projects/manifest.js';
-import type { Conversion } from '../../projects/places/shapes.js';
+import { isSameMount } from '../../projects/places/conversions.js';
+import type { Conversion, PlaceMount } from '../../projects/places/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
 
@@ -85,9 +86,16 @@ export function textOfOverride(
   const services = files
     .filter((file) => contents?.composeFiles.includes(file.path) && !isOverrideOfPlugin(file))
     .flatMap((file) => [...referencesOf(textOf(file), source.directory, new Map()).services.keys()]);
+  const asWritten = (mount: PlaceMount) => ({
+    ...mount,
+    target: contents?.mounts?.find((one) => isSameMount(one, mount))?.writtenTarget ?? mount.target,
+  });
   const mounted = conversions
     .filter(({ from }) => from !== 'local volume')
-    .map((one) => ({ ...one, mounts: one.mounts.filter(({ service }) => services.includes(service)) }));
+    .map((one) => ({
+      ...one,
+      mounts: one.mounts.filter(({ service }) => services.includes(service)).map(asWritten),
+    }));
   return overrideText({
     comment: [
       FIRST_LINE,

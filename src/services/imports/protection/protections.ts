@@ -1,5 +1,6 @@
 /** Carries out `project protect` and `project unprotect` on the host of a project. */
 import { dirname } from 'node:path';
+import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
 import { FILES_LABEL } from '../../../docker/compose-source.js';
 import { isOwnContainer, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
@@ -10,10 +11,12 @@ import { asText } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { OperationKind } from '../../../operations/operation.js';
+import { activeReplica } from '../../../volumes/records/volume.js';
 import { copiedPathsIn } from '../../projects/definition/definitions.js';
 import { isWithin } from '../../projects/definition/file-names.js';
 import { requireSurvey } from '../../projects/inspection.js';
 import { type Definition, ownVolumeNames, textOf } from '../../projects/manifest.js';
+import { withDeclarations } from '../../projects/places/conversions.js';
 import { hasNoData } from '../../projects/places/places.js';
 import type { Conversion, Place, Protection } from '../../projects/places/shapes.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../../projects/snapshot-schedules.js';
@@ -39,6 +42,8 @@ export interface ProtectRequest extends Answers {
   readonly options: Readonly<Record<string, string>>;
   /** The user will give Compose the override file. */
   readonly hasExtraFile: boolean;
+  /** The pool of all its volumes, also of those that it has already. */
+  readonly pool?: string | undefined;
 }
 
 /** What `protect` would do. */
@@ -47,6 +52,8 @@ export interface ProtectionPlan {
   readonly places: readonly PlannedPlace[];
   /** The names of the containers that it stops, and creates again. */
   readonly recreated: readonly string[];
+  /** The openebs volumes that the command then moves to the pool of the request. */
+  readonly moved: readonly string[];
   /** The file that it writes; null if none changes. */
   readonly override: {
     readonly path: string;
@@ -99,8 +106,8 @@ export class Protections {
   async plan(ctx: Ctx, request: ProtectRequest): Promise<ProtectionPlan> {
     const running = await this.#imports.runningFor(ctx, request.project);
     if (running !== null) return { ...NOTHING, running };
-    const { places, recreated, override, protection, facts, isNew } = await this.#plan(ctx, request);
-    return { places, recreated, override, protection, facts, isNew, running };
+    const { places, recreated, moved, override, protection, facts, isNew } = await this.#plan(ctx, request);
+    return { places, recreated, moved, override, protection, facts, isNew, running };
   }
 
   /**
@@ -197,6 +204,8 @@ export class Protections {
     const definition = await deps.definitions.withPresentFiles(ctx, survey.definition);
     const { files, home = deps.node, source } = definition.deployment;
     const { ofProject, ofVolumes } = this.#splitOptions(request.options);
+    const ofPool = await this.#optionsOfPool(request);
+    if (request.pool !== undefined) ofVolumes['pool'] = request.pool;
     const former = state.protection ?? NOTHING.protection;
     const { directory } = source;
     const { protection: answered, wanted } = applyAnswers(
@@ -226,7 +235,7 @@ export class Protections {
       overrideObstacle: request.hasExtraFile && placed.path !== null ? null : placed.obstacle,
     });
     const sources = await this.#sourcesOf(ctx, definition, choices);
-    const earlier = withPresentMounts(former.conversions, places);
+    const earlier = withPresentMounts(former.conversions, places, definition.deployment.contents?.mounts);
     const conversions = [
       ...earlier.filter((one) => !sources.some(({ name }) => name === one.volume)),
       ...sources.flatMap(({ conversion }) => conversion ?? []),
@@ -254,12 +263,14 @@ export class Protections {
       (sum, { bytes, volume }) => sum + (volume === null ? 0 : (bytes ?? 0)),
       0,
     );
-    const options = { ...answered.options, ...ofProject };
+    const options = { ...ofPool, ...answered.options, ...ofProject };
+    const moved = this.#volumesOutside(request.pool, places);
     // The default can change while the project has no volume that a snapshot could keep.
     if (options['snapshots'] === undefined && sources.length + ownVolumeNames(definition).length > 0)
       options['snapshots'] = await this.#defaultSchedule(ctx, definition, {
         newBytes,
         pool: ofVolumes['pool'],
+        moved,
       });
     const protection = { ...answered, options, conversions: earlier };
     const record = { ...state, protection, name: project, node: deps.node, hasContainers: true, places };
@@ -275,12 +286,13 @@ export class Protections {
       recreated: definition.containers
         .filter(({ service }) => services.includes(service))
         .map(({ name }) => name),
+      moved,
       override,
       protection,
       facts: deps.reports.extensions.flatMap((extension) => extension.reportOn(record).facts),
       isNew:
         state.protection === undefined ||
-        sources.length > 0 ||
+        sources.length + moved.length > 0 ||
         override !== null ||
         JSON.stringify(protection) !== JSON.stringify(former),
       importPlan: {
@@ -297,6 +309,30 @@ export class Protections {
         }),
       },
     };
+  }
+
+  /** @throws `invalid_argument`; `not_found` or `unavailable` if the pool cannot be used */
+  async #optionsOfPool({ options, pool }: ProtectRequest): Promise<Record<string, string>> {
+    const { pools, reports } = this.#deps;
+    if (pool === undefined) return {};
+    if (!poolPattern.test(pool) || (options['pool'] ?? pool) !== pool)
+      throw new AppError(
+        'invalid_argument',
+        `invalid pool ${quote(pool)}: name one of "docker openebs pool ls", and only once`,
+      );
+    await pools.of(pool).disk();
+    if (pools.of(pool).hasHost) return {};
+    return Object.fromEntries(
+      reports.extensions.flatMap((one) => Object.entries(one.optionsInSharedPool ?? {})),
+    );
+  }
+
+  #volumesOutside(pool: string | undefined, places: readonly Place[]): string[] {
+    const own = places.filter(({ isLeftOut, kind }) => kind === 'volume' && !isLeftOut);
+    const volumes = own.flatMap(({ source }) => this.#deps.records.readableVolume(source) ?? []);
+    return volumes
+      .filter((one) => pool !== undefined && activeReplica(one).pool !== pool)
+      .map(({ name }) => name);
   }
 
   #rejectStrayCopy(project: string, { places, state }: Survey): void {
@@ -336,10 +372,14 @@ export class Protections {
   async #defaultSchedule(
     ctx: Ctx,
     definition: Definition,
-    added: { readonly newBytes: number; readonly pool: string | undefined },
+    added: {
+      readonly newBytes: number;
+      readonly pool: string | undefined;
+      readonly moved: readonly string[];
+    },
   ): Promise<string> {
     const { defaults, pools, snapshots } = this.#deps;
-    const volumes = ownVolumeNames(definition);
+    const volumes = ownVolumeNames(definition).filter((name) => !added.moved.includes(name));
     const costs = [
       ...(volumes.length > 0 ? [await snapshots.estimate(ctx, volumes)] : []),
       ...(added.newBytes > 0 || volumes.length === 0
@@ -382,7 +422,11 @@ export class Protections {
     return real;
   }
 
-  async #sourcesOf(ctx: Ctx, { project }: Definition, choices: readonly Choice[]): Promise<Source[]> {
+  async #sourcesOf(
+    ctx: Ctx,
+    { deployment, project }: Definition,
+    choices: readonly Choice[],
+  ): Promise<Source[]> {
     const { engine, records } = this.#deps;
     const all = await engine.list(ctx, 'volumes');
     const taken = new Set([...all.map(({ Name }) => Name), ...records.volumes().map(({ name }) => name)]);
@@ -394,7 +438,8 @@ export class Protections {
         throw new AppError('conflict', `volume ${source} was removed meanwhile: repeat the command`);
       const name = volume && key === source ? source : volumeNameOf(project, place, taken);
       taken.add(name);
-      const conversion = (from: Conversion['from']) => ({ volume: name, from, source, mounts });
+      const conversion = (from: Conversion['from']) =>
+        withDeclarations({ volume: name, from, source, mounts }, deployment.contents?.mounts);
       if (volume === undefined) {
         const isFree = (await this.#deps.directoriesOf(project).inspect(ctx, `${source}${FORMER}`)) === null;
         const renamedTo = isFree
@@ -419,6 +464,7 @@ export class Protections {
 const NOTHING: Omit<ProtectionPlan, 'running'> = {
   places: [],
   recreated: [],
+  moved: [],
   override: null,
   protection: { since: '', options: {}, kept: [], excluded: [], conversions: [] },
   facts: [],

@@ -56,16 +56,15 @@ export async function readConfiguration(
 }
 
 /**
- * Returns the volumes of each service as Compose understands them with one more file. Null if Compose is
- * missing, or rejects the files.
+ * Returns why Compose rejects the project with one more file, also if it is missing; null if it accepts it.
  */
-export async function readModelWith(project: ComposeProject, text: string): Promise<JsonObject | null> {
+export async function findErrorWith(project: ComposeProject, text: string): Promise<string | null> {
   const { files, envFiles } = project.source;
   const paths = [...files, '-']
     .map((file) => `--file=${file}`)
     .concat(envFiles.map((file) => `--env-file=${file}`));
-  const output = await askCompose(project, [...paths, 'config', '--format=json'], text);
-  return output === null ? null : asObject(parseJson(output));
+  const { errors, output } = await runCompose(project, [...paths, 'config', '--format=json'], text);
+  return output === null ? errors.trim() : null;
 }
 
 /** Returns the project as Compose understands it, with the services of all profiles if these can be read. */
@@ -124,7 +123,19 @@ function isCompletedByCompose(service: JsonObject): boolean {
 }
 
 /** Returns the output of Compose, or null if it is missing or fails. */
-function askCompose(project: ComposeProject, args: readonly string[], input = ''): Promise<string | null> {
+async function askCompose(
+  project: ComposeProject,
+  args: readonly string[],
+  input = '',
+): Promise<string | null> {
+  return (await runCompose(project, args, input)).output;
+}
+
+function runCompose(
+  project: ComposeProject,
+  args: readonly string[],
+  input: string,
+): Promise<{ readonly output: string | null; readonly errors: string }> {
   const [program = '', ...first] = project.program;
   const all = [
     ...first,
@@ -134,8 +145,8 @@ function askCompose(project: ComposeProject, args: readonly string[], input = ''
   ];
   return new Promise((resolve) => {
     const options = { timeout: COMPOSE_TIMEOUT_MS, maxBuffer: 64 * 2 ** 20 };
-    const child = execFile(program, all, options, (failure, output) => {
-      resolve(failure ? null : output);
+    const child = execFile(program, all, options, (failure, output, errors) => {
+      resolve({ output: failure ? null : output, errors });
     });
     // The pipe breaks if the program is missing, which the callback reports too.
     child.stdin?.on('error', () => undefined).end(input);

@@ -5,6 +5,8 @@
 import path from 'node:path';
 import { parseDocument } from 'yaml';
 import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import type { DeclaredMount } from '../manifest.js';
+import { KEY_PREFIX } from './override-text.js';
 import { interpolate, type Variables } from './variables.js';
 
 /** Compose files that are read together. All paths are absolute. */
@@ -30,6 +32,15 @@ export interface References {
   readonly unsetVariables: readonly string[];
   /** Each service, with its profiles. */
   readonly services: ReadonlyMap<string, readonly string[]>;
+  /** By service. */
+  readonly declarations: ReadonlyMap<string, Declaration>;
+}
+
+/** What one file says about the mounts of a service. */
+export interface Declaration {
+  /** From `extends`. Without a file, that service is in the same one. */
+  readonly base: { readonly file: string | undefined; readonly service: string } | null;
+  readonly mounts: readonly Omit<DeclaredMount, 'service'>[];
 }
 
 /** A build context in a Git repository, on a server, or in an image. */
@@ -61,7 +72,15 @@ export function referencesOf(text: string, directory: string, variables: Variabl
   const builds = services.flatMap(([, { build }]) => (build === undefined ? [] : [build]));
   const contextOf = (build: unknown) =>
     resolve(typeof build === 'string' ? build : (asObject(build)['context'] ?? '.'));
+  const declare = ({ extends: base, volumes }: JsonObject): Declaration => ({
+    base:
+      base === undefined
+        ? null
+        : { file: resolve(asObject(base)['file'])[0], service: asText(asObject(base)['service'] ?? base) },
+    mounts: asList(volumes).flatMap((mount) => parseMount(mount, directory, variables) ?? []),
+  });
   return {
+    declarations: new Map(services.map(([name, service]) => [name, declare(service)])),
     included,
     extended: services.flatMap(([, service]) => resolve(asObject(service['extends'])['file'])),
     otherFiles: [
@@ -80,6 +99,29 @@ export function referencesOf(text: string, directory: string, variables: Variabl
     unknownPaths,
     unsetVariables: unsetVariablesOf(model, variables),
     services: new Map(services.map(([name, { profiles }]) => [name, asList(profiles).map(asText)])),
+  };
+}
+
+/** Returns null if a variable of the user's shell decides, and for the mounts that the plugin has added. */
+function parseMount(
+  written: unknown,
+  directory: string,
+  variables: Variables,
+): Declaration['mounts'][number] | null {
+  const unset: string[] = [];
+  const filled = (value: unknown) =>
+    interpolate(asText(value).replace(/^~(?=\/)/, '$$HOME'), variables, (name) => unset.push(name));
+  const long = asObject(written);
+  const short = typeof written === 'string' ? filled(written).split(':') : null;
+  if (short?.length === 1) short.unshift('');
+  const [source = '', target = '', options = ''] = short ?? [filled(long['source']), filled(long['target'])];
+  if (unset.length > 0 || target === '' || source.startsWith(KEY_PREFIX)) return null;
+  const isPath = long['type'] === 'bind' || (short !== null && /^[./]/.test(source));
+  return {
+    source: isPath ? path.resolve(directory, source) : source,
+    target: path.resolve('/', target),
+    ...(short === null && { writtenTarget: target }),
+    isReadOnly: long['read_only'] === true || options.split(',').includes('ro'),
   };
 }
 

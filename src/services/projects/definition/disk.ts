@@ -42,7 +42,8 @@ const CACHE_MS = 120_000;
 const TIME_STEP_MS = 2000;
 
 /** `mv` replaces a symbolic link, and never writes through one. */
-const REPLACE = 'cp -p /new/file "$1.$2"; sync "$1.$2"; mv -T "$1.$2" "$1"; sync /to';
+const REPLACE =
+  'cp -p /new/file "$1.$2" || { rm -f "$1.$2"; exit 1; }; sync "$1.$2"; mv -T "$1.$2" "$1"; sync /to';
 const DELETE = 'rm -f "$1"; sync /to';
 
 export class HostDisk implements ProjectDisk {

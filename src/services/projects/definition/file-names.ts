@@ -12,6 +12,12 @@ export const OVERRIDE_FILES = [
   'docker-compose.override.yaml',
 ];
 
+/**
+ * A converted directory is a link to this path and the name of its volume. Nothing can create that: /proc
+ * takes no new entries.
+ */
+export const GUARD_PREFIX = '/proc/moved-to-openebs-volume/';
+
 /** True if Compose finds the first file of a project without `--file`. */
 export function hasDefaultName({ directory, files: [first = ''] }: ComposeSource): boolean {
   return DEFAULT_FILES.some((name) => path.join(directory, name) === first);

@@ -13,7 +13,7 @@ export interface OverrideContent {
 }
 
 /** Begins the names in the Compose file, so that they differ from the user's. */
-const KEY_PREFIX = 'openebs-';
+export const KEY_PREFIX = 'openebs-';
 
 export function overrideText({ comment, mounted, project, withDriver }: OverrideContent): string {
   const nameOf = (volume: string) =>

@@ -4,8 +4,8 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
-import { type Configuration, type SavedFile, textOf } from '../manifest.js';
-import { type FileGroup, referencesOf } from './compose-file.js';
+import { type Configuration, type DeclaredMount, type SavedFile, textOf } from '../manifest.js';
+import { type Declaration, type FileGroup, type References, referencesOf } from './compose-file.js';
 import type { ProjectDisk } from './disk.js';
 import { defaultPathsOf } from './file-names.js';
 import { type Variables, withEnvFiles } from './variables.js';
@@ -51,6 +51,10 @@ class Reading {
   readonly #files = new Map<string, SavedFile>();
   readonly #composeFiles = new Set<string>();
   readonly #profiles = new Map<string, readonly string[]>();
+  /** By Compose file. */
+  readonly #declarations = new Map<string, References['declarations']>();
+  /** By service and target: a later file replaces the mount of an earlier one. */
+  readonly #mounts = new Map<string, DeclaredMount>();
   readonly #buildContexts = new Set<string>();
   readonly #unsetVariables = new Set<string>();
   /** Path -> why it has no copy. */
@@ -76,6 +80,7 @@ class Reading {
     const contents = {
       composeFiles: [...this.#composeFiles],
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
+      mounts: [...this.#mounts.values()],
       buildContexts: [...this.#buildContexts],
       unsetVariables: [...this.#unsetVariables],
       lacking: Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
@@ -98,13 +103,27 @@ class Reading {
       if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
     }
     const variables = withEnvFiles(outer, texts);
-    for (const file of files) await this.#readComposeFile(file, { directory, variables, depth });
+    for (const file of files) {
+      await this.#readComposeFile(file, { directory, variables, depth });
+      for (const service of this.#declarations.get(file)?.keys() ?? [])
+        for (const mount of this.#mountsOf(file, service, depth))
+          this.#mounts.set(`${service}:${mount.target}`, { service, ...mount });
+    }
+  }
+
+  /** Those of the service that it extends come first. */
+  #mountsOf(file: string, service: string, depth: number): Declaration['mounts'] {
+    const { base, mounts = [] } = this.#declarations.get(file)?.get(service) ?? {};
+    return base && depth < MAX_DEPTH
+      ? [...this.#mountsOf(base.file ?? file, base.service, depth + 1), ...mounts]
+      : mounts;
   }
 
   async #readComposeFile(file: string, { directory, variables, depth }: Surroundings): Promise<void> {
     if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
     this.#composeFiles.add(file);
     const named = referencesOf(await this.#readRequired(file), directory, variables);
+    this.#declarations.set(file, named.declarations);
     for (const [name, profiles] of named.services)
       if (profiles.length > 0 || !this.#profiles.has(name)) this.#profiles.set(name, profiles);
     for (const context of named.buildContexts) this.#buildContexts.add(context);

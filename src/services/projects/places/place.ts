@@ -10,8 +10,8 @@ export function isBackedUpInPlace({ isLeftOut, kind }: Place): boolean {
 }
 
 /** True if containers write there, and a rollback leaves it as it is. */
-export function isLeftBehind({ isLeftOut, kind, mounts }: Place): boolean {
-  const isWritten = mounts.some(({ isReadOnly }) => !isReadOnly);
+export function isLeftBehind({ isLeftOut, isOnlyDeclared = false, kind, mounts }: Place): boolean {
+  const isWritten = !isOnlyDeclared && mounts.some(({ isReadOnly }) => !isReadOnly);
   return (
     !isLeftOut &&
     isWritten &&
@@ -42,6 +42,11 @@ export function gapOf(project: string, place: Place): Gap | null {
   if (isLeftOut) return null;
   if (kind === 'foreign volume')
     return { what: `no backup has ${name}, because ${reason}`, todo: `back it up in another way. ${accept}` };
+  if (kind === 'volume' && reason !== '')
+    return {
+      what: `${reason}, but the override file still mounts ${name} there`,
+      todo: `if you want the new mount, run "${protect}", and then "docker compose up -d". Otherwise take the change back`,
+    };
   if (kind === 'missing file')
     return {
       what: `no backup has ${name}, because ${reason}`,

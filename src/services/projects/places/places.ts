@@ -6,6 +6,7 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../definition/file-names.js';
 import type { Definition, SavedVolume } from '../manifest.js';
+import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount, ProjectState } from './shapes.js';
 
 /** What the labels of a service say about its data. */
@@ -43,12 +44,14 @@ const READ_BY_MONITORS = '/var/log/';
 export function placesOf(facts: PlaceFacts): Place[] {
   const { containers, volumes, deployment } = facts.definition;
   const uses = usesOf(containers);
-  const ofVolumes = volumes.map((volume) =>
-    placeOfVolume(facts.definition.project, volume, uses.get(`volume ${volume.name}`)?.mounts ?? []),
+  const ofVolumes = volumes.map((volume) => ({
+    ...placeOfVolume(facts.definition.project, volume, uses.get(`volume ${volume.name}`)?.mounts ?? []),
+    ...hiddenMountOf(facts, volume.name),
+  }));
+  const ofPaths = placesOfPaths(
+    facts,
+    [...uses.values()].filter(({ type }) => type === 'bind'),
   );
-  const ofPaths = [...uses.values()]
-    .filter(({ type }) => type === 'bind')
-    .map(({ source, mounts }) => ({ kind: kindOfPath(facts, source, mounts), source, key: source, mounts }));
   const contexts = (deployment.contents?.buildContexts ?? [])
     .filter((source) => !hasNoData(source))
     .map((source): Found => ({ kind: 'project files', source, key: source, mounts: [] }));
@@ -92,6 +95,44 @@ function usesOf(containers: readonly SavedContainer[]): Map<string, Use> {
       uses.set(`${type} ${source}`, use);
     }
   return uses;
+}
+
+/**
+ * Adds what the services without a container would mount: `compose run` leaves none, and neither does a
+ * profile.
+ */
+function placesOfPaths(facts: PlaceFacts, used: readonly Use[]): Found[] {
+  const { containers, deployment } = facts.definition;
+  const conversions = facts.protection?.conversions ?? [];
+  const isConverted = (path: string) =>
+    conversions.some(({ from, source }) => from === 'directory' && source === path);
+  const declared = (deployment.contents?.mounts ?? []).filter(
+    (mount) =>
+      mount.source.startsWith('/') &&
+      !containers.some(({ service }) => service === mount.service) &&
+      !conversions.some(({ mounts }) => mounts.some((one) => isSameMount(one, mount))),
+  );
+  const added = declared.filter(
+    ({ isReadOnly, source }) => isConverted(source) || !(isReadOnly || hasNoData(source)),
+  );
+  return [...new Set([...used, ...added].map(({ source }) => source))].map((source) => {
+    const own = used.find((one) => one.source === source)?.mounts;
+    const more = declared.filter((one) => one.source === source);
+    const mounts = [
+      ...(own ?? []),
+      ...more.map(({ isReadOnly, service, target }) => ({ service, target, isReadOnly })),
+    ];
+    const kind = isConverted(source) ? 'directory' : kindOfPath(facts, source, mounts);
+    return { kind, source, key: source, mounts, ...(own === undefined && { isOnlyDeclared: true }) };
+  });
+}
+
+function hiddenMountOf({ definition, protection }: PlaceFacts, volume: string): Pick<Found, 'reason'> {
+  const conversion = protection?.conversions.find((one) => one.volume === volume);
+  const [hidden] = conversion ? hiddenMountsOf(conversion, definition.deployment.contents?.mounts) : [];
+  return hidden
+    ? { reason: `the Compose files now give ${hidden.source} to ${hidden.service}:${hidden.target}` }
+    : {};
 }
 
 function isWritten(mounts: readonly PlaceMount[]): boolean {

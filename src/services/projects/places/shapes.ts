@@ -45,7 +45,9 @@ export const placeShape = z.object({
   database: z.string().optional(),
   /** A backup stops its containers while it reads the place. */
   stopsForBackup: z.boolean(),
-  /** Why nothing can protect it. */
+  /** Only services without a container mount it, such as those with a profile. So it may not exist. */
+  isOnlyDeclared: z.boolean().optional(),
+  /** Why nothing can protect it. For a `volume`: which mount of the Compose files it hides. */
   reason: z.string().optional(),
 });
 /** A place where a project keeps data, or that it mounts. */
@@ -57,7 +59,8 @@ export const conversionShape = z.object({
   from: z.enum(['directory', 'local volume', 'anonymous volume']),
   /** The path of the directory, or the name of the volume. */
   source: z.string(),
-  mounts: z.array(placeMountShape),
+  /** `isDeclared`: the Compose files had this source at this target. A variable of a shell can hide that. */
+  mounts: z.array(placeMountShape.extend({ isDeclared: z.boolean().optional() })),
   /** For a local volume that Compose has created: its name in the Compose file. */
   composeKey: z.string().optional(),
 });
@@ -76,6 +79,8 @@ export const protectionShape = z.object({
   conversions: z.array(conversionShape),
   /** The path of the file that tells Compose about the conversions. */
   override: z.string().optional(),
+  /** The directory of the project, as these paths have it. */
+  directory: z.string().optional(),
 });
 /** What the user has asked for with `project protect`. */
 export type Protection = z.infer<typeof protectionShape>;

@@ -4,6 +4,7 @@
  */
 import { onTestFinished } from 'vitest';
 import { z } from 'zod';
+import type { Notice } from '../../../../src/cluster/notifications/notification-call.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { asObject } from '../../../../src/lib/json.js';
@@ -33,6 +34,8 @@ export const LARGE = 'more than 1 MiB';
 const moveShape = z.object({ node: z.string() });
 
 export class ProjectCluster {
+  /** What the moves have announced. */
+  readonly notices: Notice[] = [];
   readonly memory = createMemoryState();
   /** The hosts that do not answer, and have no heartbeat. */
   readonly away = new Set<string>();
@@ -141,7 +144,15 @@ export class ProjectCluster {
       sharesEngine: !this.unshared.has(node),
     };
     const service = new ProjectMoves(
-      { ...deps, ...given, records: known, liveness, moves, settleMs: 0 },
+      {
+        ...deps,
+        ...given,
+        records: known,
+        liveness,
+        moves,
+        notifications: { send: (_ctx, notice) => Promise.resolve(void this.notices.push(notice)) },
+        settleMs: 0,
+      },
       this[node].service.locks,
     );
     const routes = new Routes();

@@ -1,6 +1,7 @@
 /** `project protect` and `project unprotect` on a host in memory. */
 import { expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
+import { asList, asObject } from '../../../../src/lib/json.js';
 import type { ProtectRequest } from '../../../../src/services/imports/protection/protections.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import type { ImportHost } from '../../../fakes/services/imports/import-host.js';
@@ -113,6 +114,53 @@ it('gives a new service the volume of a directory that it has converted before',
   expect(overrideOf(host)).toMatchObject({
     services: { worker: { volumes: [{ source: 'openebs-wiki_data', target: '/work' }] } },
   });
+});
+
+const compose = (host: ImportHost, services: object) =>
+  host.disk.files.set(`${DIRECTORY}/compose.yaml`, JSON.stringify({ services }));
+const targetsOf = (host: ImportHost, service: string) =>
+  asList(asObject(asObject(overrideOf(host)?.['services'])[service])['volumes']).map(
+    (one) => asObject(one)['target'],
+  );
+
+it('gives services without a container the volume too, and backs up what only they write', async () => {
+  const host = await startWiki();
+  compose(host, {
+    app: { volumes: [{ type: 'bind', source: './data', target: '/data/' }] },
+    base: { profiles: ['tools'], volumes: ['./data:/in:ro'] },
+    dump: { profiles: ['tools'], extends: 'base', volumes: ['./dumps:/out', '/mnt/media:/media:ro'] },
+  });
+  const { places } = await planOf(host);
+  expect(places.map(({ place }) => place.source)).not.toContain('/mnt/media');
+  expect(await reasonFor(host, `${DIRECTORY}/dumps`)).toBe('no container mounts it now');
+  await protect(host);
+  expect(['app', 'dump'].map((service) => targetsOf(host, service))).toEqual([['/index', '/data/'], ['/in']]);
+  await expectGaps(host);
+  compose(host, { app: {}, renamed: { volumes: ['./data:/data'] } });
+  await protect(host);
+  expect(targetsOf(host, 'renamed')).toEqual(['/data']);
+});
+
+it('stops hiding a mount to which the user has given another source, but keeps one that is only deleted', async () => {
+  const host = await startWiki();
+  compose(host, { app: { volumes: ['./data:/data'] } });
+  await protect(host);
+  compose(host, { app: {} });
+  expect(await planOf(host)).toMatchObject({ override: null });
+  compose(host, { app: { volumes: ['./other:/data'] } });
+  const { places } = await planOf(host);
+  expect(places.find(({ place }) => place.source === 'wiki_data')?.place.reason).toContain(
+    `${DIRECTORY}/other to app:/data`,
+  );
+  await protect(host);
+  expect(targetsOf(host, 'app')).toEqual(['/index']);
+});
+
+it('keeps a mount whose source a variable of the shell has chosen', async () => {
+  const host = await startWiki();
+  compose(host, { app: { volumes: ['${DATA:-./other}:/data'] } });
+  await protect(host);
+  expect(await planOf(host)).toMatchObject({ isNew: false });
 });
 
 it('leaves a link, a directory that is used through one, and a build context', async () => {

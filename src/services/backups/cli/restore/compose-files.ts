@@ -7,7 +7,7 @@
  * - The user has named the directory, or has agreed to each path (consent.ts).
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
-import { lstat, readdir, readFile, rename, rmdir, stat } from 'node:fs/promises';
+import { lstat, readdir, readFile, rename, rmdir, stat, symlink } from 'node:fs/promises';
 import path from 'node:path';
 import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
 import { nameByTime } from '../../../../lib/snapshot-names.js';
@@ -17,6 +17,7 @@ import { exitCodes, Failure } from '../../../../cli/command.js';
 import {
   DEFAULT_FILES,
   defaultOverrideOf,
+  GUARD_PREFIX,
   hasDefaultName,
   isWithin,
   OVERRIDE_FILES,
@@ -250,6 +251,21 @@ function refusal({ name }: RestoredProject, why: string): Failure {
     exitCodes.failed,
     `the files of project ${name} ${why}. Choose another place: "--files-in /srv" writes them to /srv/${name}`,
   );
+}
+
+/**
+ * Puts a link that leads nowhere in place of each converted directory of the project, as `project protect`
+ * does. Without it, a start without the override file would begin anew in an empty directory.
+ */
+export async function writeGuardLinks(project: RestoredProject, { directory }: FilesPlan): Promise<void> {
+  for (const { source, volume } of project.conversions ?? []) {
+    const name = path.relative(path.resolve('/', project.source.directory), path.resolve('/', source));
+    const link = path.join(directory, name);
+    const isOwn = name !== '' && isWithin(link, directory) && !TRUSTED.test(link) && !LOGIN.test(link);
+    if (!isOwn || (await wouldBeRealPath(link)) !== link || (await unlessMissing(lstat(link)))) continue;
+    await using parent = await openDirectory(path.dirname(link));
+    await symlink(GUARD_PREFIX + encodeURIComponent(volume), pathIn(parent, path.basename(link)));
+  }
 }
 
 /**

@@ -12,7 +12,13 @@ import type {
 import { type CommandContext, exitCodes, type Output, type Run } from '../../../../cli/command.js';
 import { followOperation } from '../../../../cli/operations.js';
 import { count, size, span, table } from '../../../../cli/output/table.js';
-import { type FileChoices, type FilesPlan, planProjectFiles, writeProjectFiles } from './compose-files.js';
+import {
+  type FileChoices,
+  type FilesPlan,
+  planProjectFiles,
+  writeGuardLinks,
+  writeProjectFiles,
+} from './compose-files.js';
 import { isWithin } from '../../../projects/definition/file-names.js';
 import type { Backup } from '../../format.js';
 import { confirmFiles } from './consent.js';
@@ -218,6 +224,7 @@ class Restore {
   async #advise(project: PlannedProject): Promise<void> {
     const { backup, directories, files, origin } = project;
     this.#noteGaps(project);
+    await this.#attempt({ target: `the links of ${backup.name}` }, () => writeGuardLinks(backup, files));
     const adoption = { repository: this.#plan.repository, backup: origin, directory: files.directory };
     if (backup.places.length > 0)
       await this.#attempt({ target: `the schedules of ${backup.name}` }, () =>
